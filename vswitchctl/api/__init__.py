@@ -1,1 +1,1 @@
-"""The REST API: a router for each noun."""
+"""The REST API of the daemon, with one FastAPI router for each resource type."""

@@ -1,4 +1,4 @@
-"""The REST API as one ASGI application."""
+"""Assemble the routes and the middleware of the REST API into one ASGI application."""
 
 from __future__ import annotations
 
@@ -55,22 +55,32 @@ NOUNS = (
     objects,
     *(policy, vms, migrations, trace, connections, health, doctor, events, metrics, tokens),
 )
-"""In the order of the OpenAPI document. `verify` before `topologies`, which would match its path."""
+"""The route modules, in the order in which the OpenAPI document lists them.
+
+`verify` must come before `topologies`, because a route of `topologies` also matches the verify path.
+"""
 
 ROUTES: tuple[BaseRoute, ...] = tuple(
     route for router in (*(noun.router for noun in NOUNS), metrics.scrape) for route in router.routes
 )
-"""Not bound to an application: it comes with a request."""
+"""All routes of the API.
+
+Several applications can share these routes, because a route gets its application from each request.
+"""
 
 GZIP_MIN = 1024
-"""Bytes: smaller answers are mostly headers."""
+"""The minimum size in bytes of a reply that is compressed. A smaller reply is mostly headers."""
 
 GZIP_LEVEL = 1
-"""A list of views shrinks to a tenth by it; more takes twice the time for a tenth of that."""
+"""The gzip compression level for replies.
+
+Level 1 shrinks a list to a tenth of its size. A higher level takes twice as long and saves only another 10%
+of the compressed size.
+"""
 
 
 class RestApi(FastAPI):
-    """FastAPI with an OpenAPI document that `describe` completes."""
+    """A FastAPI application that adds errors, roles and examples to its OpenAPI document."""
 
     def openapi(self) -> dict[str, Any]:
         if self.openapi_schema is None:
@@ -81,12 +91,15 @@ class RestApi(FastAPI):
 def create_app(
     host: Host, tokens: TokenService, limits: ApiLimits | None = None, peers: Peers | None = None
 ) -> FastAPI:
-    """The application over one host's daemon; it serves `/api/v1` and `/openapi.json`. peers: other hosts."""
+    """Create the application that serves `/api/v1` and `/openapi.json` for one host's daemon.
+
+    `peers` is the client for the daemons of the other hosts.
+    """
     app = RestApi(
         routes=list(ROUTES),
         title="vswitchctl",
         version=__version__,
-        docs_url=None,  # its page takes scripts from a foreign host
+        docs_url=None,  # Swagger UI is disabled because it loads scripts from a third-party server.
         redoc_url=None,
         description=(
             "The REST API of vswitchctl. Use this API to apply virtual network topologies, read their "

@@ -1,6 +1,7 @@
-"""FastAPI dependencies: service, tokens and caller of a request; threads for calls that wait.
+"""FastAPI dependencies that give a route the daemon's services, the caller and worker threads.
 
-Dependencies that do not block are coroutines, in all of the API: FastAPI runs the others in a thread each.
+Throughout the API, a dependency that does not block is a coroutine, because FastAPI runs every ordinary
+function in a thread.
 """
 
 from __future__ import annotations
@@ -22,22 +23,29 @@ from vswitchctl.pki.tokens import TokenService
 PREFIX = "/api/v1"
 
 WAITING_CALLS = 256
-"""Threads for callers that wait for an operation: their own, so that short calls always find one free."""
+"""The maximum number of threads for requests that wait, for example for an operation to end.
+
+Waiting requests have a separate limit so that a thread is always available for short requests.
+"""
 
 FOR_TENANTS = "__vswitchctl_for_tenants__"
-"""Mark of an endpoint that shows a tenant its own part: a list, or one that takes a `TenantDep`."""
+"""The name of the attribute that marks a route handler as safe for tenant tokens.
+
+A marked handler returns only the tenant's own objects. The handler either returns a list that is filtered
+automatically, or has a `TenantDep` or `InventoryDep` parameter.
+"""
 
 T = TypeVar("T")
 
 
 def caller_of(request: Request) -> Caller:
-    """The caller that the guard authenticated."""
+    """Return the caller that the authentication middleware identified for this request."""
     caller: Caller = request.state.caller
     return caller
 
 
 async def confirm(request: Request) -> None:
-    """Check that the guard authorized the very route that answers. Raises InternalError where it did not."""
+    """Raise InternalError unless permissions were checked for the route that handles the request."""
     call = request.state.call
     if call is None or request.scope.get("endpoint") is not call.endpoint:
         raise InternalError(
@@ -53,11 +61,17 @@ async def _tenant(request: Request) -> TenantScope | None:
 
 
 TenantDep = Annotated[TenantScope | None, Depends(_tenant)]
-"""What the caller's tenant sees; None where the caller is not of one tenant."""
+"""A dependency that provides the objects that the caller's tenant may see.
+
+The value is None if the caller is not restricted to a tenant.
+"""
 
 
 async def _host(request: Request) -> Host:
-    """Raises Forbidden for a tenant where the route does not show tenants their part alone."""
+    """Return the services of this host's daemon.
+
+    Raise Forbidden if the caller is restricted to a tenant and the route does not filter its reply by tenant.
+    """
     tenant = caller_of(request).tenant
     if tenant is not None and not getattr(request.scope["endpoint"], FOR_TENANTS, False):
         raise Forbidden(f"a token that is restricted to tenant '{tenant}' cannot use this API route")
@@ -66,7 +80,7 @@ async def _host(request: Request) -> Host:
 
 
 HostDep = Annotated[Host, Depends(_host)]
-"""The capabilities of this host's daemon."""
+"""A dependency that provides the services of this host's daemon."""
 
 
 async def _inventory(request: Request, tenant: TenantDep) -> ObservedService | TenantScope:
@@ -75,7 +89,7 @@ async def _inventory(request: Request, tenant: TenantDep) -> ObservedService | T
 
 
 InventoryDep = Annotated[ObservedService | TenantScope, Depends(_inventory)]
-"""Topologies and what they declare, as far as the caller's tenant sees them."""
+"""A dependency that provides the topologies and objects that the caller is allowed to see."""
 
 
 async def _tokens(request: Request) -> TokenService:
@@ -95,5 +109,9 @@ WaitingDep = Annotated[CapacityLimiter, Depends(_waiting)]
 
 
 async def in_thread(limiter: CapacityLimiter, call: Callable[[], T]) -> T:
-    """Run a blocking call. A caller that goes away stops waiting; the thread ends with its own timeout."""
+    """Run a blocking function in a worker thread, and return its result.
+
+    If the request is cancelled, this coroutine stops waiting. The thread continues until the function returns
+    or reaches its own timeout.
+    """
     return await anyio.to_thread.run_sync(call, limiter=limiter, abandon_on_cancel=True)

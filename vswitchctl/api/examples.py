@@ -1,6 +1,6 @@
-"""Examples of bodies and answers, by the name of their schema: one small network throughout.
+"""Example requests and replies for the OpenAPI document, all based on one small network.
 
-They are made of the models themselves, so that none can be of another shape than what it stands for.
+The examples are built from the API's models, so they always match their schemas.
 """
 
 from __future__ import annotations
@@ -362,7 +362,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     ),
     NewToken(role=Role.VIEWER, name="grafana"),
     TokenView(**TOKEN),
-    CreatedToken(**TOKEN, secret="vsc_3f0c9a7d21be_..."),  # noqa: S106  # not a real secret
+    CreatedToken(**TOKEN, secret="vsc_3f0c9a7d21be_..."),  # noqa: S106  # This secret is only an example.
     Problem(
         type="urn:vswitchctl:problem:invalid-topology", title="invalid topology", status=422,
         detail="the topology was not applied, because the document has 1 error",
@@ -396,4 +396,4 @@ EXAMPLES: Final[dict[str, Any]] = {
         )
     },
 }
-"""Name of a schema -> an example of it, without what is as by default."""
+"""An example for each OpenAPI schema, by schema name. Fields with default values are omitted."""

@@ -1,7 +1,8 @@
-"""Fan a list request out to all hosts and merge the replies; report hosts that fail.
+"""Send a list request to all hosts, merge the replies, and report the hosts that fail.
 
-A list of views that are `OnHost` covers every host, and with `?host=NAME` one: then that host's daemon
-answers in this one's place (`api/host_proxy.py`). Requests of other hosts are not fanned out again.
+A list covers all hosts if its item class derives from `OnHost`. With `?host=NAME`, `api/host_proxy.py`
+forwards the request to the named host instead. A request that comes from another daemon is never sent on to
+further hosts.
 """
 
 from __future__ import annotations
@@ -34,36 +35,52 @@ HEADER: Final = {
 }
 
 SILENCE: Final = scaled(30.0)
-"""Timeout of a host's reply in seconds, on top of what the request asks it to wait."""
+"""The timeout in seconds for another host's reply.
+
+If the request has a parameter such as `wait`, the value of that parameter is added to the timeout.
+"""
 
 V = TypeVar("V", bound=View)
 T = TypeVar("T")
 
 
 class Peers(Protocol):
-    """Other hosts' daemons. Every method is safe to call from any thread."""
+    """A client for the daemons of the other hosts. All methods are thread-safe."""
 
     @property
     def host(self) -> str:
-        """This one's name."""
+        """Return the name of the local host."""
 
     def known(self) -> Mapping[str, StoredHost]:
-        """Every host by name, this one too. Raises Unreachable."""
+        """Return all hosts by name, including the local host.
+
+        Raise Unreachable if the list of hosts cannot be read from the intent database.
+        """
 
     def ask_all(
         self, question: Question, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
-        """Start a request to all other hosts, or to these. Raises Unreachable where these are not known."""
+        """Start a request to each host in `hosts`, or by default to all other hosts.
+
+        Raise Unreachable if the list of hosts cannot be read from the intent database.
+        """
 
     def ask(self, host: str, question: Question) -> Reply:
-        """Raises NotFound, Unreachable, and what the other daemon refuses."""
+        """Send a request to one host, and return the reply.
+
+        Raise NotFound if the host is unknown, and Unreachable if the host does not reply. If the host's
+        daemon refuses the request, raise the error that the daemon returned.
+        """
 
     def open(self, host: str, question: Question) -> httpx.Response:
-        """The answer as a stream. Raises NotFound, Unreachable."""
+        """Send a request to one host, and return the reply as a stream.
+
+        Raise NotFound if the host is unknown, and Unreachable if the host does not reply.
+        """
 
 
 class Alone:
-    """`Peers` of a single host."""
+    """An implementation of `Peers` for a standalone daemon that knows no other hosts."""
 
     host = ""
 
@@ -92,7 +109,7 @@ def peers_of(request: Request) -> Peers:
 
 
 def question_of(request: Request, *but: str) -> Question:
-    """The same call, for another host. but: parameters that are left out."""
+    """Copy a request for sending to another host, without the query parameters named in `but`."""
     query = tuple(pair for pair in request.query_params.multi_items() if pair[0] not in but)
     tenant = caller_of(request).tenant
     return Question(
@@ -101,13 +118,16 @@ def question_of(request: Request, *but: str) -> Question:
 
 
 def waits(query: Sequence[tuple[str, str]]) -> float:
-    """Seconds that a request asks to wait."""
+    """Return the total seconds in the query parameters `wait`, `window` and `timeout`."""
     texts = [value for name, value in query if name in ("wait", "window", "timeout")]
     return sum(float(text) for text in texts if re.fullmatch(r"[0-9]{1,4}(\.[0-9]*)?", text))
 
 
 def is_of_one(request: Request) -> bool:
-    """Whether a request is about one host: it names one, or comes from another host."""
+    """Return whether a request concerns only one host.
+
+    This is true if the request has a `host` parameter or comes from another host's daemon.
+    """
     return bool(caller_of(request).host) or "host" in request.query_params
 
 
@@ -116,11 +136,11 @@ async def _everywhere(request: Request) -> bool:
 
 
 EverywhereDep = Annotated[bool, Depends(_everywhere)]
-"""Whether all hosts are asked about, not one."""
+"""A dependency that is true if the request covers all hosts instead of a single host."""
 
 
 class Elsewhere(Generic[V]):
-    """The other hosts' part of a list. The constructor starts the requests."""
+    """Fetches the items of a list from the other hosts. The constructor starts the requests."""
 
     def __init__(self, request: Request, view: type[V]) -> None:
         self._peers = peers_of(request)
@@ -130,33 +150,38 @@ class Elsewhere(Generic[V]):
         if issubclass(view, OnHost) and not is_of_one(request):
             try:
                 self._replies = self._peers.ask_all(question_of(request, "limit", "cursor"))
-            except VswitchctlError as error:  # the intent database was never seen: what is here, is shown
+            except VswitchctlError as error:
+                # The intent database has never been read, so the list will contain only local items.
                 self._unknown = error
 
     def with_own(self, own: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
-        """The merged views, and host -> why its views are missing. Blocks. Raises what `settled` does."""
+        """Wait for the other hosts, and merge their items with the local items that `own` returns.
+
+        Return the merged items and an error message for each host that failed. Errors that make the whole
+        request fail are raised by `settled`.
+        """
         parts = {self._peers.host: outcome(lambda: located(own(), self._peers.host))}
         for host, reply in self._replies.items():
             parts[host] = outcome(partial(parsed, reply, self._view))
-        there, missing = settled(parts, self._peers.host)
-        views = [view for part in there.values() for view in part]
+        views_by_host, missing = settled(parts, self._peers.host)
+        views = [view for part in views_by_host.values() for view in part]
         if self._unknown is not None:
             missing["*"] = self._unknown.message
         return summed(views), missing
 
 
 def located(views: Sequence[V], host: str) -> Sequence[V]:
-    """The views of this host, with its name filled in."""
+    """Return the items with their `host` field set to `host`, if their class derives from `OnHost`."""
     if not host or not views or not isinstance(views[0], OnHost):
         return views
     return [view.model_copy(update={"host": host}) for view in views]
 
 
 def parsed(reply: Future[Reply], view: type[V]) -> list[V]:
-    """Wait for the views of a host.
+    """Wait for a host's reply, and parse each line as an instance of the class `view`.
 
-    Raises its errors, Unreachable, and InternalError where its version of vswitchctl has another form of
-    them.
+    Raise the error that the host returned, or Unreachable if the host does not reply. Raise InternalError if
+    the host runs a version of vswitchctl with an incompatible reply format.
     """
     try:
         return [view.model_validate_json(line) for line in reply.result().lines()]
@@ -168,7 +193,7 @@ def parsed(reply: Future[Reply], view: type[V]) -> list[V]:
 
 
 def outcome(call: Callable[[], T]) -> T | VswitchctlError:
-    """The result of a call, or the VswitchctlError that it raised."""
+    """Call a function, and return either its result or the VswitchctlError that it raised."""
     try:
         return call()
     except VswitchctlError as error:
@@ -176,46 +201,57 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
 
 
 def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
-    """The partial result: replies sorted by host, and host -> why its reply is missing.
+    """Split the results of the hosts into replies, sorted by host, and error messages by host.
 
-    An object of one host is NotFound on the others, which is no failure. Raises this host's UserError about
-    the request itself; where all hosts fail, the most specific error; NotFound where no host has the object.
+    `own` is the name of the local host. NotFound from a host does not count as a failure, because an object
+    may exist on only one host.
+
+    Raise the local host's UserError if the request itself is invalid. Raise the most specific error if all
+    hosts fail, and NotFound if no host has the object.
     """
-    failed = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
-    absent = {host for host, error in failed.items() if isinstance(error, NotFound)}
-    wrong = {host: error for host, error in failed.items() if isinstance(error, UserError)}
-    if own in wrong and own not in absent:
-        raise wrong[own]
-    if len(failed) == len(parts):
-        telling = next((error for host, error in wrong.items() if host not in absent), None)
-        if telling is not None or own not in absent or len(absent) == len(parts):
-            raise telling or failed[own]
-    there = {host: part for host, part in sorted(parts.items()) if not isinstance(part, VswitchctlError)}
-    return there, {host: error.message for host, error in failed.items() if host not in absent}
+    errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
+    not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}
+    user_errors = {host: error for host, error in errors.items() if isinstance(error, UserError)}
+    if own in user_errors and own not in not_found_hosts:
+        raise user_errors[own]
+    if len(errors) == len(parts):
+        specific_error = next(
+            (error for host, error in user_errors.items() if host not in not_found_hosts), None
+        )
+        if specific_error is not None or own not in not_found_hosts or len(not_found_hosts) == len(parts):
+            raise specific_error or errors[own]
+    replies = {host: part for host, part in sorted(parts.items()) if not isinstance(part, VswitchctlError)}
+    return replies, {host: error.message for host, error in errors.items() if host not in not_found_hosts}
 
 
 def summed(views: list[V]) -> list[V]:
-    """Add up the counters that several hosts have of the same object."""
+    """Merge the items that several hosts report for the same object by adding up their counters."""
     if not views or not isinstance(views[0], Counted):
         return views
-    found: dict[tuple[object, ...], V] = {}
+    totals: dict[tuple[object, ...], V] = {}
     for view in views:
         key = tuple(getattr(view, name) for name in view.identity)  # type: ignore[attr-defined]
-        found[key] = found[key].plus(view) if key in found else view  # type: ignore[attr-defined]
-    return list(found.values())
+        totals[key] = totals[key].plus(view) if key in totals else view  # type: ignore[attr-defined]
+    return list(totals.values())
 
 
 def unreachable(missing: Mapping[str, str], request: Request) -> dict[str, str]:
-    """The header that names missing hosts. Tenants get no reasons, which contain addresses of hosts."""
+    """Return the HTTP header that lists the hosts whose data is missing from a reply.
+
+    For a tenant, the header omits the error messages, because they contain the addresses of hosts.
+    """
     if not missing:
         return {}
-    said = (
+    entries = (
         _text(host) if caller_of(request).tenant is not None else f"{_text(host)};reason={_text(reason)}"
         for host, reason in missing.items()
     )
-    return {UNREACHABLE: ", ".join(said)}
+    return {UNREACHABLE: ", ".join(entries)}
 
 
 def _text(text: str) -> str:
-    """RFC 9651 section 3.3.3: printable ASCII in quotes, which JSON escapes in the same way."""
+    """Quote a text as a string for a structured HTTP header (RFC 9651 section 3.3.3).
+
+    Such a string contains only printable ASCII characters, and uses the same escapes as JSON.
+    """
     return json.dumps(re.sub(r"[^ -~]", "?", text))

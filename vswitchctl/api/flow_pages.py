@@ -1,4 +1,7 @@
-"""Pagination of the flows of all hosts, host after host; or all of them merged, the busiest first."""
+"""Combine the OpenFlow flows of all hosts into one list.
+
+The list is either paginated host by host, or merged by a sort key such as the packet count.
+"""
 
 from __future__ import annotations
 
@@ -26,14 +29,17 @@ RANKS: dict[FlowSort, Callable[[FlowView], float]] = {
     "rate": lambda view: -(view.packets_per_second or 0.0),
     "age": lambda view: view.age,
 }
-"""Sort keys to merge the flows of several hosts, each of which has sorted its own."""
+"""The key function for each sort order, used to merge the sorted flow lists of several hosts."""
 
 
 Own = Callable[[FlowQuery], Iterator[FlowView]]
 
 
 class Cursor(NamedTuple):
-    """A decoded cursor: the page begins behind this flow of a host. place: None before the host's first."""
+    """A decoded pagination cursor. The page begins after the flow at position `place` on `host`.
+
+    If `place` is None, the page begins with the first flow of the host.
+    """
 
     host: str
     place: FlowPlace | None
@@ -41,7 +47,11 @@ class Cursor(NamedTuple):
 
 @dataclass(frozen=True)
 class Flows:
-    """cursor: of the next page. missing: host -> why its flows are missing."""
+    """The result of a flow query.
+
+    `cursor` points to the next page. `missing` holds an error message for each host whose flows could not be
+    read.
+    """
 
     views: Iterator[FlowView]
     cursor: str | None = None
@@ -49,12 +59,16 @@ class Flows:
 
 
 def flows_of_hosts(request: Request, own: Own, query: FlowQuery, after: Cursor | None) -> Flows:
-    """own: gives the flows of this host. Raises what it does, and `settled`."""
+    """Query the flows of all hosts that the request covers, starting at the cursor `after`.
+
+    `own` is the function that reads the flows of the local host. This function passes on the errors of `own`
+    and `settled`.
+    """
     return _Hosts(request, own, query, after).flows()
 
 
 class _Hosts:
-    """One query, fanned out to all hosts."""
+    """Runs one flow query on all hosts and combines the results."""
 
     def __init__(self, request: Request, own: Own, query: FlowQuery, after: Cursor | None) -> None:
         self._peers = peers_of(request)
@@ -62,8 +76,8 @@ class _Hosts:
         self._after = after
         self._query = query
         self._paged = query.limit is not None and query.limit <= PAGE_MAX and query.sort == "table"
-        asked = question_of(request, "cursor", "fields", "format", "limit", "sort")
-        self._question = replace(asked, query=(*asked.query, ("sort", query.sort)))
+        peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort")
+        self._question = replace(peer_request, query=(*peer_request.query, ("sort", query.sort)))
         self._alone = is_of_one(request)
 
     def flows(self) -> Flows:
@@ -71,11 +85,11 @@ class _Hosts:
         parts = {host: outcome(partial(_flows, reply)) for host, reply in replies.items()}
         if self._after is None or self._after.host <= self._peers.host:
             parts[self._peers.host] = outcome(lambda: self._own(self._query.limit))
-        there, missing = settled(parts, self._peers.host) if parts else ({}, {})
+        flows_by_host, missing = settled(parts, self._peers.host) if parts else ({}, {})
         if self._paged:
-            page, cursor = self._page(there)
+            page, cursor = self._page(flows_by_host)
             return Flows(iter(page), cursor, missing)
-        streams = [part.views for part in there.values()]
+        streams = [part.views for part in flows_by_host.values()]
         rank = RANKS.get(self._query.sort)
         views: Iterator[FlowView] = (
             chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
@@ -83,51 +97,57 @@ class _Hosts:
         return Flows(islice(views, self._query.limit), None, missing)
 
     def _ask(self) -> Mapping[str, Future[Reply]]:
-        """Ask the hosts from the one on where the page begins."""
+        """Send the flow query to the other hosts, skipping hosts that earlier pages fully covered."""
         if self._alone:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
         if self._after is None:
             return self._peers.ask_all(self._asked("", self._query.limit), hosts)
-        first, later = self._after.host, {host for host in hosts if host > self._after.host}
-        replies = dict(self._peers.ask_all(self._asked("", self._query.limit), later))
-        if first in hosts:
-            replies |= self._peers.ask_all(self._asked(first, self._query.limit), [first])
+        cursor_host, later_hosts = self._after.host, {host for host in hosts if host > self._after.host}
+        replies = dict(self._peers.ask_all(self._asked("", self._query.limit), later_hosts))
+        if cursor_host in hosts:
+            replies |= self._peers.ask_all(self._asked(cursor_host, self._query.limit), [cursor_host])
         return replies
 
     def _asked(self, host: str, limit: int | None) -> Question:
-        """The request for a host, with the cursor where the page begins on it."""
-        more = [("limit", str(limit))] if limit is not None else []
+        """Build the flow request for a host. Include the cursor if the page begins on that host."""
+        extra_parameters = [("limit", str(limit))] if limit is not None else []
         if self._after is not None and self._after.host == host:
-            more.append(("cursor", cursor_of(*self._after)))
-        return replace(self._question, query=(*self._question.query, *more))
+            extra_parameters.append(("cursor", cursor_of(*self._after)))
+        return replace(self._question, query=(*self._question.query, *extra_parameters))
 
     def _own(self, limit: int | None) -> Flows:
-        """The part of this host."""
-        here = self._after is not None and self._after.host == self._peers.host
-        query = replace(self._query, limit=limit, after=self._after.place if here and self._after else None)
+        """Return up to `limit` flows of the local host."""
+        starts_locally = self._after is not None and self._after.host == self._peers.host
+        query = replace(
+            self._query, limit=limit, after=self._after.place if starts_locally and self._after else None
+        )
         if not self._paged or limit is None:
             return Flows(self._flows(query))
-        found = list(self._flows(replace(query, limit=limit + 1)))
-        more = len(found) > limit
+        views = list(self._flows(replace(query, limit=limit + 1)))
+        has_more = len(views) > limit
         return Flows(
-            iter(found[:limit]), cursor_of(self._peers.host, found[limit - 1].place) if more else None
+            iter(views[:limit]), cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
         )
 
     def _page(self, there: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
-        """Up to `limit` flows, by host, and the cursor of the next page."""
-        found: list[FlowView] = []
+        """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
+        page: list[FlowView] = []
         for host, part in there.items():
-            views, cursor, left = list(part.views), part.cursor, (self._query.limit or 0) - len(found)
-            if len(views) > left:
-                views, cursor = self._again(host, left)
-            found += views
+            views, cursor, remaining = list(part.views), part.cursor, (self._query.limit or 0) - len(page)
+            if len(views) > remaining:
+                views, cursor = self._again(host, remaining)
+            page += views
             if cursor is not None:
-                return found, cursor
-        return found, None
+                return page, cursor
+        return page, None
 
     def _again(self, host: str, limit: int) -> tuple[list[FlowView], str | None]:
-        """Ask a host for fewer flows: it alone can say where the next page begins."""
+        """Query a host again with a smaller limit, so that its flows fit into the rest of the page.
+
+        Truncating the first reply would not work, because only that host can create the cursor of the next
+        page.
+        """
         if limit == 0:
             return [], cursor_of(host, None)
         if host == self._peers.host:
@@ -135,15 +155,16 @@ class _Hosts:
         else:
             try:
                 part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])
-            except RetryableError:  # it went away meanwhile: the next page says so
+            except RetryableError:
+                # The host has become unreachable since its first reply. The next page reports the failure.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 
 
 def _flows(reply: Future[Reply]) -> Flows:
-    """Wait for the flows of another host."""
-    found = reply.result()
-    return Flows(map(FlowView.model_validate_json, found.lines()), found.cursor)
+    """Wait for another host's reply, and return the flows in the reply."""
+    response = reply.result()
+    return Flows(map(FlowView.model_validate_json, response.lines()), response.cursor)
 
 
 def cursor_of(host: str, place: FlowPlace | None) -> str:
@@ -152,7 +173,10 @@ def cursor_of(host: str, place: FlowPlace | None) -> str:
 
 
 def place_of(cursor: str, sort: FlowSort | None) -> Cursor:
-    """Raises UserError where it is no cursor of flows."""
+    """Decode a pagination cursor of the flow list.
+
+    Raise UserError if the cursor is invalid or if the flows are not sorted by table.
+    """
     if sort not in (None, "table"):
         raise UserError(
             "pagination with `cursor` works only if the flows are sorted by table",

@@ -1,4 +1,4 @@
-"""`Host`: the capabilities of a host's daemon, on the intent database and the reconcile loop."""
+"""The `Host` class, which collects the services of the daemon for use by the API routes."""
 
 from __future__ import annotations
 
@@ -44,9 +44,10 @@ LOG = logging.getLogger(__name__)
 
 
 class Host:
-    """The capabilities of one host's daemon, which the API's routes call.
+    """The services of one host's daemon, which the API routes call.
 
-    Their methods are safe to call from any thread and may block. Errors are VswitchctlError subclasses.
+    The methods of the services are thread-safe and may block. The methods raise subclasses of
+    VswitchctlError.
     """
 
     def __init__(
@@ -67,11 +68,11 @@ class Host:
         process_problems: Callable[[], tuple[str, ...]],
         settings: Callable[[], Settings],
     ) -> None:
-        """Create the capabilities.
+        """Create the services that the API routes call.
 
-        Requests about this host read `local_store`, because `store` would first load all other topologies.
-        `hand_over` and `aborted` come from `MigrationCoordinator`. `process_problems` returns the value of
-        `HostView.problems`.
+        Requests about this host read `local_store`, because `store` would first load the topologies of all
+        other hosts. `hand_over` and `aborted` are methods of `MigrationCoordinator`. `process_problems`
+        returns the value of `HostView.problems`.
         """
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
@@ -119,17 +120,22 @@ class Host:
         )
 
     def doctor(self) -> tuple[FindingView, ...]:
-        """Diagnose this host; a check that could not run is a finding, too."""
+        """Run the diagnostic checks of this host. A check that cannot run is reported as a problem."""
         health = self.health.views()
         switch_stopped = is_switch_stopped(health)
-        found = (*health_findings(health), *self._doctor(switch_stopped))
-        if switch_stopped or self._loop.snapshot().hang is not None:  # The remaining checks use the drivers.
-            return found
+        findings = (*health_findings(health), *self._doctor(switch_stopped))
+        # Skip the remaining checks, because they need a running switch and responsive drivers.
+        if switch_stopped or self._loop.snapshot().hang is not None:
+            return findings
         try:
-            found = (*found, *protection_findings(self.protections.views()))
-            found = (*found, *self.vms.findings())
+            findings = (*findings, *protection_findings(self.protections.views()))
+            findings = (*findings, *self.vms.findings())
             detections = [detect() for detect in self.fault_detectors]
-            return (*found, *(finding for detection in detections for finding in detection.findings(found)))
-        except RetryableError as error:  # the other findings report its cause
+            return (
+                *findings,
+                *(finding for detection in detections for finding in detection.findings(findings)),
+            )
+        except RetryableError as error:
+            # The results of the earlier checks already report the cause of this error.
             LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)
-            return found
+            return findings

@@ -1,6 +1,6 @@
-"""Proxy for reads with `?host=NAME`: another host's daemon answers in this one's place.
+"""Forward read requests that have the parameter `?host=NAME` to the daemon of the named host.
 
-`.` is the host that is asked, whatever its name.
+The host name `.` always means the host that receives the request.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from vswitchctl.model.views.tokens import Caller, Role
 HERE = "."
 
 ASKED = ("accept", "accept-encoding", "content-type", "if-none-match", "last-event-id")
-"""Headers of the request that are passed on."""
+"""The request headers that the proxy forwards to the other host."""
 
 ANSWERED = (
     *("content-type", "content-encoding", "cache-control", "etag", "last-modified", "link", "vary"),
     *("retry-after", "allow"),
 )
-"""Headers of the answer that are passed on."""
+"""The headers that the proxy copies from the other host's reply."""
 
 
 class Relay:
-    """ASGI middleware behind the guard."""
+    """ASGI middleware that forwards an authenticated request to the host named by `?host=NAME`."""
 
     def __init__(self, app: ASGIApp, peers: Peers) -> None:
         self._app = app
@@ -51,20 +51,24 @@ class Relay:
             return
         try:
             if host in (HERE, self._peers.host):
-                answer = self._app
+                responder = self._app
             else:
                 self._check(host, scope["state"]["caller"], scope["state"]["call"])
-                answer = await self._ask(host, tuple(query), Request(scope, receive))
+                responder = await self._ask(host, tuple(query), Request(scope, receive))
         except VswitchctlError as error:
-            answer = problem_response(problem_of(error), {"Retry-After": "1"} if error.retryable else None)
-        except HTTPException as error:  # the body is too large
-            answer = http_problem(error)
+            responder = problem_response(problem_of(error), {"Retry-After": "1"} if error.retryable else None)
+        except HTTPException as error:  # The request body exceeds the size limit.
+            responder = http_problem(error)
         except ClientDisconnect:
             return
-        await answer(scope, receive, send)
+        await responder(scope, receive, send)
 
     def _check(self, host: str, caller: Caller, call: Call) -> None:
-        """Raises NotFound, Forbidden."""
+        """Check that a request may be forwarded to another host.
+
+        Raise NotFound if the request already comes from another daemon. Raise Forbidden if the request needs
+        more than read access.
+        """
         if caller.host:
             raise NotFound(
                 f"a request for host '{host}' arrived at host '{self._peers.host}'",
@@ -80,25 +84,28 @@ class Relay:
             )
 
     async def _ask(self, host: str, query: tuple[tuple[str, str], ...], request: Request) -> ASGIApp:
-        """Raises NotFound, Unreachable."""
+        """Forward a request to another host, and return a response that streams the host's reply.
+
+        Raise NotFound if the host is unknown, and Unreachable if the host does not reply.
+        """
         caller: Caller = request.scope["state"]["caller"]
         headers = {"accept": "*/*", "accept-encoding": "identity", **_chosen(request.headers, ASKED)}
-        question = Question(
+        peer_request = Question(
             request.url.path, query, request.method, headers, await request.body(),
             "" if caller.tenant is None else str(caller.tenant), SILENCE + waits(query),
         )  # fmt: skip
         waiting = request.scope["app"].state.waiting
-        answer = await in_thread(waiting, partial(self._peers.open, host, question))
+        response = await in_thread(waiting, partial(self._peers.open, host, peer_request))
 
         async def pieces() -> AsyncIterator[bytes]:
-            raw = answer.iter_raw()
+            raw = response.iter_raw()
             try:
                 while piece := await in_thread(waiting, partial(next, raw, b"")):
                     yield piece
             finally:
-                answer.close()
+                response.close()
 
-        return StreamingResponse(pieces(), answer.status_code, _chosen(answer.headers, ANSWERED))
+        return StreamingResponse(pieces(), response.status_code, _chosen(response.headers, ANSWERED))
 
 
 def _chosen(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:

@@ -1,7 +1,7 @@
-"""The FastAPI router of a noun, with what all of its routes have in common.
+"""Create FastAPI routers with the settings that all routes of the API share.
 
-FastAPI inspects a function's signature for each route, and again for each router that includes the route.
-That slows the start of the daemon, so routes are made once, in their final form.
+FastAPI inspects a handler's signature once for its route, and again for each router that includes the route.
+The inspection slows down the start of the daemon, so each route is created only once, in its final form.
 """
 
 from __future__ import annotations
@@ -25,14 +25,17 @@ class NounRoute(APIRoute):
     """A route of the API. If its function returns a tuple of views, the route gets pagination."""
 
     def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
-        endpoint, more = listed(path.removeprefix(PREFIX), endpoint)
-        responses = {**options.pop("responses"), **more.pop("responses", {})}
-        options |= {**more, "responses": responses}
+        endpoint, list_options = listed(path.removeprefix(PREFIX), endpoint)
+        responses = {**options.pop("responses"), **list_options.pop("responses", {})}
+        options |= {**list_options, "responses": responses}
         super().__init__(path, endpoint, **options)
 
 
 def operation_id(route: APIRoute) -> str:
-    """Stable, and made for a client's methods: `list_ports`, `get_acl`, `put_acl`."""
+    """Return a stable OpenAPI operation ID such as `list_ports`, `get_acl` or `put_acl`.
+
+    Generated clients use the ID as a method name.
+    """
     if "GET" not in (route.methods or ()):
         return route.name
     content = route.responses.get(200, {})
@@ -41,7 +44,11 @@ def operation_id(route: APIRoute) -> str:
 
 
 def noun_router(tag: str = "", prefix: str = "", *, below: str = PREFIX) -> APIRouter:
-    """tag: its chapter in the OpenAPI document; '' where each route names its own."""
+    """Create the router for one resource type.
+
+    `tag` is the section of the OpenAPI document that lists the routes. Leave `tag` empty if each route sets
+    its own tag.
+    """
     return APIRouter(
         prefix=below + prefix,
         tags=[tag] if tag else None,

@@ -1,4 +1,4 @@
-"""Examples of the lists in `objects.py`. They describe the same network as `examples.py`."""
+"""OpenAPI examples for the lists in `routes/objects.py`, based on the network in `examples.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Additions to FastAPI's OpenAPI document: tags, statuses, security, idempotency keys, examples."""
+"""Add tags, error statuses, security, idempotency keys and examples to the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ STATUSES: Final = {
     ),
     503: "A switch or a database is temporarily unavailable.",
 }
-"""Each is a problem document."""
+"""The description of each HTTP error status. The body of each error is a problem document."""
 
 KEY: Final = {
     "name": HEADER,
@@ -107,8 +107,10 @@ REFUSALS: Final = {
 
 
 def describe(document: dict[str, Any], calls: Calls) -> None:
-    """Complete the document that FastAPI made of the routes."""
-    from vswitchctl.api.examples import EXAMPLES  # models of everything, and the document is rarely read
+    """Add error replies, shared parameters, roles and examples to FastAPI's OpenAPI document."""
+    # The examples are imported late because they load all models, and the OpenAPI document is rarely
+    # requested.
+    from vswitchctl.api.examples import EXAMPLES
 
     responses = document["components"].setdefault("responses", {})
     for status, text in STATUSES.items():
@@ -135,10 +137,10 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
 
 
 def _describe_access(document: dict[str, Any], calls: Calls) -> None:
-    """Add the security scheme, and to each operation the role that it needs.
+    """Add the security scheme and the required role of each operation to the OpenAPI document.
 
-    A scheme of type http may have the roles that an operation needs in place of scopes: OpenAPI 3.1, section
-    4.8.30. `x-tenants` says whether tokens of one tenant may call.
+    OpenAPI 3.1 section 4.8.30 allows a scheme of type http to list roles instead of scopes. The extension
+    `x-tenants` states whether a token that is restricted to a tenant may call the operation.
     """
     components = document.setdefault("components", {})
     components.setdefault("securitySchemes", {})[SCHEME] = {
@@ -174,7 +176,7 @@ def _name(status: int) -> str:
 
 
 def _statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int]:
-    """The error statuses of such a call."""
+    """Yield the HTTP error statuses that an API operation can return."""
     parameters = {parameter["name"] for parameter in operation.get("parameters", ())}
     yield from (400, 422, 500, 503)
     if "{" in path or "topology" in parameters or path.endswith(ASKING):
@@ -188,7 +190,10 @@ def _statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int
 
 
 def _drop_models_of_lines(operation: dict[str, Any]) -> None:
-    """Drop application/json, which FastAPI adds, where its model is that of the NDJSON lines."""
+    """Remove the application/json reply type from an operation that only streams NDJSON.
+
+    FastAPI adds that type automatically, with the schema of a single NDJSON line.
+    """
     content = operation["responses"].get("200", {}).get("content", {})
     lines = content.get(NDJSON, {}).get("schema")
     if lines is not None and content.get("application/json", {}).get("schema") == lines:
@@ -197,10 +202,12 @@ def _drop_models_of_lines(operation: dict[str, Any]) -> None:
 
 def _show(operation: dict[str, Any], examples: Mapping[str, Any]) -> None:
     """Add examples to request bodies and responses."""
-    places = [operation.get("requestBody", {})]
-    places += [answer for status, answer in operation["responses"].items() if status in ("200", "201", "202")]
-    for place in places:
-        for media_type, content in place.get("content", {}).items():
+    bodies = [operation.get("requestBody", {})]
+    bodies += [
+        response for status, response in operation["responses"].items() if status in ("200", "201", "202")
+    ]
+    for body in bodies:
+        for media_type, content in body.get("content", {}).items():
             example = _example(content.get("schema", {}), examples)
             if example is not None and media_type.endswith("json"):
                 content.setdefault("example", example)

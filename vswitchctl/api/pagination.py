@@ -1,9 +1,11 @@
-"""Pagination, filters and order of every list, as a JSON array or as NDJSON.
+"""Paginate, filter and sort the API's lists, and send them as a JSON array or as NDJSON.
 
-A router returns a tuple of this host's views, without any of this. `listed` gives such routes `limit` and
-`cursor`, `topology` and `tenant` where the views have them, the two forms, and the views of other hosts. The
-order is that of the fields that name a view, and a cursor is the last of these names that was returned: it
-stays valid whatever comes and goes.
+A route handler only returns a tuple of the local host's items, which are `View` objects. `listed` wraps the
+handler, merges in the items of the other hosts, and adds the parameters `limit` and `cursor`. The wrapper
+also adds the filters `topology` and `tenant` if the items have those fields.
+
+A list is sorted by the fields that identify an item. A cursor holds the values of those fields for the last
+returned item, so the cursor stays valid when items are added or removed.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ from vswitchctl.model.views.common import OnHost, View
 NDJSON: Final = "application/x-ndjson"
 
 PAGE_MAX: Final = 10_000
-"""Maximum page size in views: longer lists are rather streamed whole."""
+"""The maximum number of items on a page. To get more items, stream the list without pagination."""
 
 NAMING: Final = frozenset(
     {
@@ -51,7 +53,10 @@ NAMING: Final = frozenset(
         "id",
     }
 )
-"""Fields that identify a view in a list, which is sorted by them in the order of their declaration."""
+"""The names of the fields that identify an item in a list.
+
+A list is sorted by these fields, in the order in which the item's class declares them.
+"""
 
 FILTERS: Final = {
     "topology": "Return only the objects of this topology.",
@@ -59,10 +64,13 @@ FILTERS: Final = {
 }
 
 CHUNK: Final = 64 * 1024
-"""Bytes of a chunk of a stream."""
+"""The approximate size in bytes of each chunk of a streamed list."""
 
 AT_ONCE: Final = 200
-"""Maximum number of views sent in one piece, some 50 kB: a stream would take longer."""
+"""The maximum number of list items, about 50 kB, that are sent without streaming.
+
+Streaming would be slower for such a short list.
+"""
 
 LINK: Final = {
     "description": (
@@ -73,7 +81,7 @@ LINK: Final = {
 
 
 Own = Callable[[], Sequence[View]]
-"""Gives the views of this host, or raises why there are none."""
+"""A function that returns the list items of the local host, or raises an error."""
 
 
 class Page(NamedTuple):
@@ -108,7 +116,11 @@ PageDep = Annotated[Page, Depends(_page)]
 
 
 def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any], dict[str, Any]]:
-    """Wrap an endpoint that returns a tuple of views; with the arguments of its route for OpenAPI."""
+    """Add pagination and filters to a route handler that returns a tuple of `View` objects.
+
+    Return the handler to register and additional OpenAPI options for its route. A handler with another return
+    type is not wrapped.
+    """
     signature = inspect.signature(endpoint, eval_str=True)
     view = _view_of(signature)
     if view is None:
@@ -117,12 +129,14 @@ def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any],
     item = {"$ref": f"#/components/schemas/{view.__name__}"}
     headers = {"Link": LINK, **({UNREACHABLE: HEADER} if issubclass(view, OnHost) else {})}
     ok = {"description": "The requested list.", "headers": headers, "content": {NDJSON: {"schema": item}}}
-    said = {"response_model": tuple[view, ...], "responses": {200: ok}}  # type: ignore[valid-type]
-    return _endpoint(path, endpoint, signature, view), said
+    route_options = {"response_model": tuple[view, ...], "responses": {200: ok}}  # type: ignore[valid-type]
+    return _endpoint(path, endpoint, signature, view), route_options
 
 
 def _takes_tenant(signature: inspect.Signature) -> bool:
-    return any(one.annotation in (InventoryDep, TenantDep) for one in signature.parameters.values())
+    return any(
+        parameter.annotation in (InventoryDep, TenantDep) for parameter in signature.parameters.values()
+    )
 
 
 def _view_of(signature: inspect.Signature) -> type[View] | None:
@@ -130,14 +144,17 @@ def _view_of(signature: inspect.Signature) -> type[View] | None:
     arguments = get_args(returned)
     if get_origin(returned) is not tuple or len(arguments) != 2 or arguments[1] is not Ellipsis:
         return None
-    found = arguments[0]
-    return found if isinstance(found, type) and issubclass(found, View) else None
+    item_type = arguments[0]
+    return item_type if isinstance(item_type, type) and issubclass(item_type, View) else None
 
 
 def _endpoint(
     path: str, endpoint: Callable[..., Any], signature: inspect.Signature, view: type[View]
 ) -> Callable[..., Any]:
-    """The endpoint with the parameters of a list; it runs where it ran before, in a thread or in the loop."""
+    """Wrap a route handler so that it accepts the pagination and filter parameters of a list.
+
+    A synchronous handler still runs in a thread, and a coroutine still runs in the event loop.
+    """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
     filtered = not is_async and not _takes_tenant(signature)
@@ -148,11 +165,15 @@ def _endpoint(
     def answer(
         given: Mapping[str, Any], others: Elsewhere[Any], own: Callable[[], Sequence[View]]
     ) -> Response:
-        chosen = {name: given[f"list_{name}"] for name in filters if given[f"list_{name}"] is not None}
+        active_filters = {
+            name: given[f"list_{name}"] for name in filters if given[f"list_{name}"] is not None
+        }
         views, missing = others.with_own(own)
-        found = _answer(given["list_request"], given["list_scope"], given["list_page"], chosen, view, views)
-        found.headers.update(unreachable(missing, given["list_request"]))
-        return found
+        response = _answer(
+            given["list_request"], given["list_scope"], given["list_page"], active_filters, view, views
+        )
+        response.headers.update(unreachable(missing, given["list_request"]))
+        return response
 
     def own(given: Mapping[str, Any]) -> dict[str, Any]:
         return {name: given[name] for name in signature.parameters}
@@ -166,7 +187,8 @@ def _endpoint(
         try:
             return tenant.views(endpoint(**arguments))
         except NotFound as error:
-            raise NotFound(error.message) from error  # its remedy names what others have
+            # Drop the error's remedy, because the remedy may name objects of other tenants.
+            raise NotFound(error.message) from error
 
     @functools.wraps(endpoint)
     def in_thread(**given: Any) -> Response:
@@ -176,8 +198,8 @@ def _endpoint(
     async def in_loop(**given: Any) -> Response:
         request: Request = given["list_request"]
         others = await thread(request.app.state.waiting, lambda: Elsewhere(request, view))
-        found = await _outcome(endpoint(**own(given)))
-        return await thread(request.app.state.waiting, lambda: answer(given, others, found))
+        read_local = await _outcome(endpoint(**own(given)))
+        return await thread(request.app.state.waiting, lambda: answer(given, others, read_local))
 
     wrapped: Any = in_loop if is_async else in_thread
     setattr(wrapped, FOR_TENANTS, filtered or _takes_tenant(signature))
@@ -193,25 +215,27 @@ def _endpoint(
 
 async def _outcome(views: Awaitable[Sequence[View]]) -> Own:
     try:
-        found = await views
+        result = await views
     except VswitchctlError as error:
-        failed = error
+        failure = error
 
         def refuse() -> Sequence[View]:
-            raise failed
+            raise failure
 
         return refuse
-    return lambda: found
+    return lambda: result
 
 
 def _filters(view: type[View]) -> list[str]:
-    """Filters of a list: by fields of its views, or of views that they hold."""
-    held = [one for kind in _held(view).values() for one in kind.model_fields]
-    return [name for name in FILTERS if name in view.model_fields or name in held]
+    """Return the filters that apply to a list, based on the fields of its items and nested items."""
+    nested_fields = [
+        field_name for nested_type in _held(view).values() for field_name in nested_type.model_fields
+    ]
+    return [name for name in FILTERS if name in view.model_fields or name in nested_fields]
 
 
 def _held(view: type[View]) -> dict[str, type[View]]:
-    """Field -> class of the views in it, of fields that are tuples of views."""
+    """Return the item class of each field of `view` that holds a tuple of nested views."""
     arguments = {name: get_args(field.annotation) for name, field in view.model_fields.items()}
     return {
         name: args[0]
@@ -221,11 +245,16 @@ def _held(view: type[View]) -> dict[str, type[View]]:
 
 
 def _is_of(one: View, name: str, value: str) -> bool:
-    """Whether a filter takes a view, or one that it holds. A tenant may be given as TOPOLOGY/NAME."""
+    """Return whether a list item, or an item nested in it, matches the filter `name=value`.
+
+    A tenant may be given as TOPOLOGY/NAME.
+    """
     if name in type(one).model_fields:
-        found = getattr(one, name)
-        return value == found or (name == "tenant" and value == f"{getattr(one, 'topology', '')}/{found}")
-    return any(_is_of(below, name, value) for field in _held(type(one)) for below in getattr(one, field))
+        field_value = getattr(one, name)
+        return value == field_value or (
+            name == "tenant" and value == f"{getattr(one, 'topology', '')}/{field_value}"
+        )
+    return any(_is_of(nested, name, value) for field in _held(type(one)) for nested in getattr(one, field))
 
 
 def _more(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
@@ -249,32 +278,30 @@ def _answer(
     view: type[View],
     views: Sequence[View],
 ) -> Response:
-    found = [one for one in views if all(_is_of(one, name, value) for name, value in chosen.items())]
-    if not found and "topology" in chosen:
+    items = [item for item in views if all(_is_of(item, name, value) for name, value in chosen.items())]
+    if not items and "topology" in chosen:
         inventory = tenant or request.app.state.host.inventory
-        inventory.stored(chosen["topology"])  # raises NotFound: an empty list would mislead
+        # Raise NotFound for an unknown topology, because an empty list would be misleading.
+        inventory.stored(chosen["topology"])
     names = [name for name in view.model_fields if name in NAMING]
-    found, following = page_of(found, names, page)
+    items, next_cursor = page_of(items, names, page)
     headers = {"Vary": "Accept"}
-    if following is not None:
-        headers |= next_link(request, following)
-    documents = (one.model_dump_json() for one in found)
-    lines = wants_lines(request)
-    pieces = (f"{text}\n" for text in documents) if lines else array(documents)
-    media_type = NDJSON if lines else "application/json"
-    if len(found) <= AT_ONCE:
+    if next_cursor is not None:
+        headers |= next_link(request, next_cursor)
+    documents = (item.model_dump_json() for item in items)
+    as_ndjson = wants_lines(request)
+    pieces = (f"{text}\n" for text in documents) if as_ndjson else array(documents)
+    media_type = NDJSON if as_ndjson else "application/json"
+    if len(items) <= AT_ONCE:
         return Response("".join(pieces), media_type=media_type, headers=headers)
     return StreamingResponse(chunks(pieces), media_type=media_type, headers=headers)
 
 
-# -- pages -------------------------------------------------------------------------------------------
-
-
 def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[list[View], str | None]:
-    """The views of a page in order, and the cursor of the next one where there is one. Raises UserError.
+    """Return the sorted items of one page and the next page's cursor, or None on the last page.
 
-    A cursor is the names of the last view, and how many views with these names were returned: names need
-    not be unique.
+    `names` lists the fields to sort by. Sort keys need not be unique, so a cursor holds both the last item's
+    key and the number of items already returned with that key. Raise UserError if the cursor is invalid.
     """
 
     def key(one: View) -> tuple[Any, ...]:
@@ -283,21 +310,21 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
     ordered = sorted(views, key=key)
     first = 0
     if page.cursor is not None:
-        *values, given = decoded(page.cursor, [object] * len(names) + [int])
+        *values, returned_count = decoded(page.cursor, [object] * len(names) + [int])
         after = tuple(map(_rank, values))
-        alike = [number for number, one in enumerate(ordered) if key(one) == after]
-        behind = (number for number, one in enumerate(ordered) if key(one) > after)
-        first = (alike[given:] or [next(behind, len(ordered))])[0]
+        equal_indexes = [number for number, item in enumerate(ordered) if key(item) == after]
+        later_indexes = (number for number, item in enumerate(ordered) if key(item) > after)
+        first = (equal_indexes[returned_count:] or [next(later_indexes, len(ordered))])[0]
     last = len(ordered) if page.limit is None else first + page.limit
-    chosen = ordered[first:last]
+    items = ordered[first:last]
     if last >= len(ordered):
-        return chosen, None
-    same = sum(1 for one in ordered[:last] if key(one) == key(chosen[-1]))
-    return chosen, encoded([*(getattr(chosen[-1], name) for name in names), same])
+        return items, None
+    equal_count = sum(1 for item in ordered[:last] if key(item) == key(items[-1]))
+    return items, encoded([*(getattr(items[-1], name) for name in names), equal_count])
 
 
 def _rank(value: Any) -> tuple[int, int | float, str]:
-    """Sort key: None, then numbers, then the rest as text."""
+    """Return a sort key that puts None first, then numbers, and then all other values as text."""
     if value is None:
         return 0, 0, ""
     return (1, value, "") if isinstance(value, int | float) else (2, 0, str(value))
@@ -309,7 +336,7 @@ def encoded(values: Sequence[Any]) -> str:
 
 
 def decoded(cursor: str, types: Sequence[type]) -> list[Any]:
-    """The values of a cursor. Raises UserError where they are not of these types."""
+    """Decode a pagination cursor. Raise UserError unless its values have the given types."""
     try:
         values = json.loads(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)))
     except (binascii.Error, ValueError, RecursionError):
@@ -328,19 +355,16 @@ def strange() -> UserError:
 
 
 def next_link(request: Request, cursor: str) -> dict[str, str]:
-    """The Link header of the next page (RFC 8288), with the other parameters of the request."""
+    """Return a Link header (RFC 8288) that repeats the request with the cursor of the next page."""
     query = [pair for pair in request.query_params.multi_items() if pair[0] != "cursor"]
     return {"Link": f'<{request.url.path}?{urlencode([*query, ("cursor", cursor)])}>; rel="next"'}
 
 
-# -- forms -------------------------------------------------------------------------------------------
-
-
 def wants_lines(request: Request) -> bool:
-    """Whether the Accept header prefers NDJSON to JSON (RFC 9110 section 12.5.1)."""
-    asked = request.headers.get("accept", "")
-    return NDJSON in asked and _quality(asked, NDJSON) > max(
-        _quality(asked, "application/json"), _quality(asked, "*/*") / 2
+    """Return whether the Accept header prefers NDJSON to JSON (RFC 9110 section 12.5.1)."""
+    accept = request.headers.get("accept", "")
+    return NDJSON in accept and _quality(accept, NDJSON) > max(
+        _quality(accept, "application/json"), _quality(accept, "*/*") / 2
     )
 
 
@@ -348,27 +372,27 @@ def _quality(accept: str, media_type: str) -> float:
     for part in accept.split(","):
         name, *parameters = (word.strip() for word in part.split(";"))
         if name.lower() == media_type:
-            given = next((p[2:] for p in parameters if p.startswith("q=")), "1")
-            return float(given) if given.replace(".", "", 1).isdecimal() else 0.0
+            quality = next((p[2:] for p in parameters if p.startswith("q=")), "1")
+            return float(quality) if quality.replace(".", "", 1).isdecimal() else 0.0
     return 0.0
 
 
 def array(documents: Iterable[str]) -> Iterator[str]:
-    """One JSON array, piece by piece."""
-    before = "["
+    """Yield the pieces of a JSON array that contains the given JSON documents."""
+    separator = "["
     for document in documents:
-        yield before + document
-        before = ","
-    yield "[]" if before == "[" else "]"
+        yield separator + document
+        separator = ","
+    yield "[]" if separator == "[" else "]"
 
 
 def chunks(pieces: Iterable[str]) -> Iterator[str]:
-    held: list[str] = []
+    buffer: list[str] = []
     size = 0
     for piece in pieces:
-        held.append(piece)
+        buffer.append(piece)
         size += len(piece)
         if size >= CHUNK:
-            yield "".join(held)
-            held, size = [], 0
-    yield "".join(held)
+            yield "".join(buffer)
+            buffer, size = [], 0
+    yield "".join(buffer)

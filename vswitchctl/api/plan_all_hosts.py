@@ -1,4 +1,4 @@
-"""Plan an apply or a destroy on all hosts of a topology: each daemon plans for itself, plans are merged."""
+"""Plan a change on all hosts of a topology by merging the plans that their daemons compute."""
 
 from __future__ import annotations
 
@@ -26,42 +26,49 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
 ) -> PlanView:
-    """This host's plan merged with those of the others. A host that does not answer is a warning.
+    """Return the local host's plan merged with the plans of the other hosts.
 
-    hosts: of the topology as it is and as it is to be. body: of the request to others. Raises what any host
-    refuses.
+    `hosts` contains the hosts of both the stored and the new topology. `own` computes the local plan, and
+    `body` is the request body for the other hosts. An unreachable host adds a warning to the plan. If a host
+    rejects the change, this function raises that host's error.
     """
     peers = peers_of(request)
-    if caller_of(request).host:  # The calling host already has the declared changes, which can be many.
+    # Omit the list of topology changes, which can be long. The requesting host has already computed that
+    # list.
+    if caller_of(request).host:
         return _followed(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _followed(own(), peers)
-    asked = question_of(request)
-    # Without defaults: an older release refuses keys that it does not know, and stored objects have all set.
+    original = question_of(request)
+    # Omit default values, because an older release rejects unknown keys. Omitting only unset fields would not
+    # be enough, because all fields of a stored object are set.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
-    question = Question(asked.path, asked.query, "POST", JSON if content else {}, content)
+    question = Question(original.path, original.query, "POST", JSON if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})
-    here = _followed(own(), peers).located(peers.host)
-    others = {
-        host: _part(host, outcome(partial(parsed, reply, PlanView)), here) for host, reply in replies.items()
+    local_plan = _followed(own(), peers).located(peers.host)
+    peer_plans = {
+        host: _part(host, outcome(partial(parsed, reply, PlanView)), local_plan)
+        for host, reply in replies.items()
     }
-    known = peers.known()
+    stored_hosts = peers.known()
     split = split_text(
         {
-            host: (part.database, known[host].address)
-            for host, part in {peers.host: here, **others}.items()
-            if host in known
+            host: (part.database, stored_hosts[host].address)
+            for host, part in {peers.host: local_plan, **peer_plans}.items()
+            if host in stored_hosts
         }
     )
     if split:
-        here = here.model_copy(update={"warnings": (f"{split}; {SPLIT_REMEDY}", *here.warnings)})
-    return here.beside(*others.values())
+        local_plan = local_plan.model_copy(
+            update={"warnings": (f"{split}; {SPLIT_REMEDY}", *local_plan.warnings)}
+        )
+    return local_plan.beside(*peer_plans.values())
 
 
 def _followed(plan: PlanView, peers: Peers) -> PlanView:
-    """The plan of this host, with the database that it follows."""
-    here = peers.known().get(peers.host)
-    return plan if here is None else plan.model_copy(update={"database": here.database})
+    """Add the ID of the intent database that this host uses to the host's plan."""
+    local_host = peers.known().get(peers.host)
+    return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 
 
 def _part(host: str, part: list[PlanView] | VswitchctlError, here: PlanView) -> PlanView:

@@ -1,4 +1,4 @@
-"""Errors as RFC 9457 problem documents: which class of ours has which HTTP status."""
+"""Convert exceptions into HTTP error replies in the problem document format of RFC 9457."""
 
 from __future__ import annotations
 
@@ -41,20 +41,20 @@ _KINDS: tuple[tuple[type[VswitchctlError], HTTPStatus, str], ...] = (
     (RetryableError, HTTPStatus.SERVICE_UNAVAILABLE, "not-ready"),
     (VswitchctlError, HTTPStatus.INTERNAL_SERVER_ERROR, "internal-error"),
 )
-"""The first class that fits decides."""
+"""The HTTP status and problem type of each exception class. The first matching class applies."""
 
 _log = logging.getLogger(__name__)
 
 
 def problem_response(problem: Problem, headers: dict[str, str] | None = None) -> Response:
-    """The problem as an HTTP response of its own status."""
+    """Return an HTTP response with the problem document as its body and the problem's status code."""
     return Response(
         problem.model_dump_json(), status_code=problem.status, media_type=MEDIA_TYPE, headers=headers
     )
 
 
 def problem_of(error: VswitchctlError) -> Problem:
-    """Status and type by the error's class; `detail` is the message, `remedy` what to do."""
+    """Convert an error into a problem document. The error's class determines the status and type."""
     status, kind = next((status, kind) for cls, status, kind in _KINDS if isinstance(error, cls))
     if isinstance(error, InvalidTopology):
         errors = counted(len(error.findings), "error")
@@ -73,7 +73,10 @@ def problem_of(error: VswitchctlError) -> Problem:
 
 
 def operation_problem(operation: OperationView) -> Problem:
-    """A failed operation, for a caller that waited for it: 502, since the host refused what we asked."""
+    """Return the problem document for a client that waited for an operation that failed.
+
+    The status is 502 Bad Gateway, because the host rejected the changes that the daemon requested.
+    """
     return Problem(
         type=URN + "operation-failed",
         title="operation failed",
@@ -91,7 +94,7 @@ def operation_problem(operation: OperationView) -> Problem:
 
 
 def install(app: FastAPI) -> None:
-    """Answer every error of the application with a problem document."""
+    """Register exception handlers that turn every error of the application into a problem document."""
     app.add_exception_handler(VswitchctlError, _own_error)
     app.add_exception_handler(RequestValidationError, _request_error)
     app.add_exception_handler(HTTPException, _http_error)
@@ -153,26 +156,29 @@ def _http_error(request: Request, error: Exception) -> Response:
 
 
 def _allowed(request: Request) -> list[str]:
-    """The methods of a path, of all routes that match it as closely.
+    """Return the HTTP methods of all the routes that match the request's path most specifically.
 
-    Starlette names those of one.
+    Starlette itself reports the methods of only one route.
     """
-    found = [
+    matches = [
         (_plain(route.path), route.methods or set())
         for route in request.app.routes
         if route.path_regex.match(request.url.path)
     ]
-    best = max((plain for plain, _ in found), default=0)
-    return sorted({method for plain, methods in found if plain == best for method in methods})
+    longest = max((length for length, _ in matches), default=0)
+    return sorted({method for length, methods in matches if length == longest for method in methods})
 
 
 def _plain(path: str) -> int:
-    """How closely a path template matches: more with `{name}:rollback` than with `{name}`."""
+    """Count the literal characters of a path template, as a measure of how specific it is.
+
+    For example, `{name}:rollback` is more specific than `{name}`.
+    """
     return len(re.sub(r"\{[^}]*\}", "", path))
 
 
 def http_problem(error: HTTPException, remedy: str = "") -> Response:
-    """An error of HTTP's own: 404, 405, 413."""
+    """Return a problem response for a generic HTTP error, such as 404, 405 or 413."""
     title = HTTPStatus(error.status_code).phrase
     if error.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
         remedy = "split the topology into smaller, independent topologies, and send each topology separately"
@@ -182,14 +188,19 @@ def http_problem(error: HTTPException, remedy: str = "") -> Response:
 
 
 def _why(request: Request, error: Exception) -> str:
-    """What went wrong; '' for tenants, as it may name what they do not see."""
+    """Return the type and message of an unexpected exception for use in the error reply.
+
+    Return '' for a tenant or an unauthenticated caller, because the message may name objects that the caller
+    must not see.
+    """
     caller: Caller | None = getattr(request.state, "caller", None)
-    whole = caller is not None and caller.tenant is None
-    return f": {type(error).__name__}: {error}" if whole else ""
+    unrestricted = caller is not None and caller.tenant is None
+    return f": {type(error).__name__}: {error}" if unrestricted else ""
 
 
 def _defect(request: Request, error: Exception) -> Response:
-    # Starlette raises the error again after this: the server logs its traceback and closes the connection.
+    # After this handler returns, Starlette raises the exception again. The server then logs the traceback and
+    # closes the connection.
     return problem_response(
         Problem(
             type=URN + "internal-error",

@@ -1,12 +1,13 @@
-"""Authorization of API calls by role and tenant, declared at the function that answers.
+"""Declare on each route handler which role the route requires, and whether tenants may use the route.
 
     @router.post("/trace")
     @access(Role.VIEWER, tenants=True)
     async def trace(...)
 
-By default a GET needs a viewer and everything else an operator, and tokens of one tenant are refused. With
-`tenants=True` a list has the views with an `owner` of the tenant's; any other route takes a `TenantDep` or an
-`InventoryDep`, which show a tenant its own, or is refused all the same.
+By default, GET requires the viewer role, other methods require the operator role, and tokens that are
+restricted to a tenant are refused. With `tenants=True`, a list contains only the items that the tenant owns.
+A route that is not a list must also have a `TenantDep` or `InventoryDep` parameter, which filters the data
+for the tenant. Without such a parameter, the route still refuses a tenant's token.
 """
 
 from __future__ import annotations
@@ -28,7 +29,11 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """role: None by the method. tenants: whether tokens of one tenant may ask."""
+    """The access rule of an API route.
+
+    `role` is the required role. If `role` is None, the HTTP method determines the role. `tenants` is true if
+    a token that is restricted to a tenant may use the route.
+    """
 
     role: Role | None = None
     tenants: bool = False
@@ -38,7 +43,7 @@ class Access:
 
 
 def access(role: Role | None = None, *, tenants: bool = False) -> Callable[[F], F]:
-    """Declare what a route needs, below its `@router...` line."""
+    """Return a decorator that sets a route's access rule. Place it below the `@router` decorator."""
 
     def declare(endpoint: F) -> F:
         setattr(endpoint, _MARK, Access(role, tenants))
@@ -49,7 +54,7 @@ def access(role: Role | None = None, *, tenants: bool = False) -> Callable[[F], 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A route by one of its methods. path: as OpenAPI has it."""
+    """One HTTP method of a route, with its access rule. `path` is the OpenAPI path template."""
 
     method: str
     path: str
@@ -62,28 +67,32 @@ class Call:
 
 
 class Calls:
-    """Every route of an application, found as its router finds them: the first that fits."""
+    """A lookup table of an application's routes. As in FastAPI, the first matching route applies."""
 
     def __init__(self, routes: Iterable[BaseRoute], open_paths: frozenset[str]) -> None:
-        """open_paths: paths without data of tenants, such as the API's own description."""
+        """Collect the access rule of each route.
+
+        `open_paths` lists paths that any tenant may read because they contain no tenant data, such as the
+        path of the OpenAPI document.
+        """
         self._calls = []
-        for found in iter_route_contexts(list(routes)):
-            path, endpoint = found.path, found.endpoint
+        for context in iter_route_contexts(list(routes)):
+            path, endpoint = context.path, context.endpoint
             if path is None or endpoint is None:
                 raise TypeError(
-                    f"the API route {found.route!r} has no path or no handler function, so its "
+                    f"the API route {context.route!r} has no path or no handler function, so its "
                     "permissions cannot be determined"
                 )
             declared = getattr(endpoint, _MARK, Access(tenants=path in open_paths))
-            pattern, written, _ = compile_path(path)
-            for method in sorted(found.methods or ()):
-                self._calls.append((pattern, Call(method, written, declared, endpoint)))
+            pattern, template, _ = compile_path(path)
+            for method in sorted(context.methods or ()):
+                self._calls.append((pattern, Call(method, template, declared, endpoint)))
 
     def __iter__(self) -> Any:
         return (call for _, call in self._calls)
 
     def find(self, method: str, path: str) -> Call | None:
-        """None: there is no such route, so the router answers 404 or 405."""
+        """Return the route for a method and path, or None if the router will reply with 404 or 405."""
         return next(
             (call for pattern, call in self._calls if call.method == method and pattern.match(path)), None
         )

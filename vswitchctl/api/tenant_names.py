@@ -1,4 +1,4 @@
-"""Look up the names in a tenant's request among the tenant's own entities."""
+"""Resolve the names in a tenant's request, considering only the objects that the tenant owns."""
 
 from __future__ import annotations
 
@@ -8,45 +8,55 @@ from vswitchctl.topology.queries.vm_references import named_ends
 
 
 def has_entity(known: dict[str, Own], text: str, kinds: tuple[str, ...]) -> bool:
-    """Return whether the tenant has an entity of one of the kinds with the name '[TOPOLOGY/]NAME'."""
-    for topology, mine in known.items():
+    """Return whether the tenant owns an object that is named `text` and has a kind in `kinds`.
+
+    `text` has the form '[TOPOLOGY/]NAME'.
+    """
+    for topology, owned in known.items():
         for kind in kinds:
-            before = f"{kind}/" if kind else ""
-            if before + text in mine.entities or before + text.removeprefix(f"{topology}/") in mine.entities:
+            prefix = f"{kind}/" if kind else ""
+            if (
+                prefix + text in owned.entities
+                or prefix + text.removeprefix(f"{topology}/") in owned.entities
+            ):
                 return True
     return False
 
 
 def own_endpoint(known: dict[str, Own], text: str) -> str:
-    """Return 'TOPOLOGY/ENDPOINT' for a name in a request, because other tenants may use the same name.
+    """Resolve an endpoint name in a tenant's request to the form 'TOPOLOGY/ENDPOINT'.
 
-    Raise NotFound if the tenant has no such endpoint, and UserError if the tenant has several.
+    The topology is needed because other tenants may use the same endpoint name. Raise NotFound if the tenant
+    has no such endpoint, and UserError if the name is ambiguous.
     """
-    found = [name for name in known if has_entity({name: known[name]}, text, ("interfaces", "nodes"))]
-    if not found:
+    topologies = [name for name in known if has_entity({name: known[name]}, text, ("interfaces", "nodes"))]
+    if not topologies:
         return _vm_endpoint(known, text)
-    if len(found) > 1:
+    if len(topologies) > 1:
         raise UserError(
-            f"endpoint '{text}' exists in several topologies: {', '.join(found)}",
-            f"write the endpoint as TOPOLOGY/ENDPOINT, for example {found[0]}/{text}",
+            f"endpoint '{text}' exists in several topologies: {', '.join(topologies)}",
+            f"write the endpoint as TOPOLOGY/ENDPOINT, for example {topologies[0]}/{text}",
         )
-    return f"{found[0]}/{text.removeprefix(f'{found[0]}/')}"
+    return f"{topologies[0]}/{text.removeprefix(f'{topologies[0]}/')}"
 
 
 def _vm_endpoint(known: dict[str, Own], text: str) -> str:
-    """Return the tenant's endpoint for '[TOPOLOGY/]NETWORK/DOMAIN'. Raise NotFound or UserError."""
-    ends = [
-        f"{topology}/{end}"
-        for topology, mine in known.items()
+    """Resolve a VM name of the form '[TOPOLOGY/]NETWORK/DOMAIN' to an endpoint of the tenant.
+
+    Raise NotFound if no endpoint matches, and UserError if several endpoints match.
+    """
+    endpoints = [
+        f"{topology}/{endpoint}"
+        for topology, owned in known.items()
         for name in dict.fromkeys((text, text.removeprefix(f"{topology}/")))
         if "/" in name
-        for end in named_ends(mine.document, name)
+        for endpoint in named_ends(owned.document, name)
     ]
-    if not ends:
+    if not endpoints:
         raise NotFound(f"unknown endpoint '{text}'")
-    if len(ends) > 1:
+    if len(endpoints) > 1:
         raise UserError(
             f"the name '{text}' matches several endpoints",
-            f"use one of these endpoint names: {', '.join(ends)}",
+            f"use one of these endpoint names: {', '.join(endpoints)}",
         )
-    return ends[0]
+    return endpoints[0]

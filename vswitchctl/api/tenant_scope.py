@@ -1,8 +1,8 @@
-"""Multi-tenancy of the API: what tokens of one tenant see, which is its own objects alone.
+"""Restrict the API so that a tenant's token sees only the objects of that tenant.
 
-Default deny: a list has the views with an owner that is the tenant's; any other route is refused, unless
-it takes a `TenantDep`. Objects of other tenants do not exist for a tenant: a request that names one raises
-NotFound, without a suggestion of what was meant.
+Access is denied by default. A list contains only the items that the tenant owns. Any other route refuses a
+tenant's token unless the handler has a `TenantDep` or `InventoryDep` parameter. A request that names an
+object of another tenant fails with NotFound, and the error suggests no similar names.
 """
 
 from __future__ import annotations
@@ -42,10 +42,13 @@ HIDDEN_FAULT = FaultView(
     reason="there is a fault in the network infrastructure that the tenants share",
     remedy="Ask an admin to run: vswitchctl status",
 )
-"""A tenant sees this instead of a fault that could reveal the underlay or another tenant."""
+"""A generic fault shown to a tenant if the real fault could reveal the underlay or other tenants."""
 
 OPEN_KINDS = ("nodes/", "links/")
-"""Entities that packets of all tenants pass: bridges and the links between them."""
+"""The name prefixes of shared objects that may appear in any tenant's packet trace.
+
+The packets of all tenants pass through bridges and through the links between bridges.
+"""
 
 
 CONDITIONS = frozenset(
@@ -54,10 +57,13 @@ CONDITIONS = frozenset(
         *("match", "packet", "source", "sort", "limit", "window", "after"),
     )
 )
-"""Conditions of a `FlowQuery` that tenants may use: what they reveal is checked here."""
+"""The `FlowQuery` fields that a tenant may set. This module checks what each field can reveal."""
 
 ASKED = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
-"""Of a `TraceRequest`, likewise. Header fields could make it a packet of another tenant."""
+"""The `TraceRequest` fields that a tenant may set.
+
+Arbitrary header fields are excluded, because they could imitate a packet of another tenant.
+"""
 
 
 NAMING = {
@@ -67,13 +73,16 @@ NAMING = {
     "port": ("port", ("interfaces", "links", "nodes")),
     "entity": ("entity", ("",)),
 }
-"""Conditions that name an entity: its noun, and the kinds that it may be of."""
+"""The query filters whose value is the name of an object.
+
+Each filter maps to the noun for error messages and to the kinds of object that the name may refer to.
+"""
 
 V = TypeVar("V", bound=View)
 
 
 class Scopes:
-    """Cache of what each tenant owns, computed once for each state of a topology. Thread-safe."""
+    """A thread-safe cache of the objects that each tenant owns, recomputed when a topology changes."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -81,12 +90,12 @@ class Scopes:
 
     def of(self, document: Topology, tenant: str) -> Own | None:
         with self._lock:
-            known = self._known.setdefault((document.name, tenant), Latest(own))
-            return known(document, tenant)
+            cached = self._known.setdefault((document.name, tenant), Latest(own))
+            return cached(document, tenant)
 
 
 class TenantScope:
-    """What one tenant sees of this host."""
+    """Provides the data of this host, filtered to the objects that one tenant may see."""
 
     def __init__(self, host: Host, tenant: TenantName, scopes: Scopes) -> None:
         self._host = host
@@ -102,27 +111,28 @@ class TenantScope:
             ),
         )
 
-    # -- ownership -----------------------------------------------------------------------------------------
-
     def _own(self) -> dict[str, Own]:
-        """What the tenant owns, by topology."""
-        found = {}
+        """Return the objects that the tenant owns, by topology name."""
+        ownership = {}
         for view in self._host.inventory.topologies():
             if self._tenant.within(view.name):
-                mine = self._scopes.of(self._host.inventory.document(view.name), self._tenant.name)
-                if mine is not None:
-                    found[view.name] = mine
-        return found
+                owned = self._scopes.of(self._host.inventory.document(view.name), self._tenant.name)
+                if owned is not None:
+                    ownership[view.name] = owned
+        return ownership
 
     def _own_in(self, topology: str) -> Own:
-        """Raises NotFound, in the same words whether there is such a topology or not."""
-        mine = self._own().get(topology)
-        if mine is None:
+        """Return the objects that the tenant owns in a topology, or raise NotFound if there are none.
+
+        The error message does not reveal whether the topology exists.
+        """
+        owned = self._own().get(topology)
+        if owned is None:
             raise NotFound(f"unknown topology '{topology}'")
-        return mine
+        return owned
 
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
-        """The tenant's own views, by the owner that they declare, without names of other tenants."""
+        """Return the list items that the tenant owns, without references to other tenants' objects."""
         return self._views(views, self._own())
 
     def _views(self, views: Iterable[V], known: Mapping[str, Own]) -> tuple[V, ...]:
@@ -134,132 +144,142 @@ class TenantScope:
         )
 
     def reduced(self, views: Iterable[V], reduce: Callable[[V, Own], V | None]) -> tuple[V, ...]:
-        """Return the tenant's own views after `reduce` has changed them. It returns None to hide a view."""
-        known = self._own()
-        results = (reduce(view, known[vars(view)["topology"]]) for view in self._views(views, known))
+        """Return the list items that the tenant owns, each transformed by the function `reduce`.
+
+        An item is omitted if `reduce` returns None.
+        """
+        ownership = self._own()
+        results = (reduce(view, ownership[vars(view)["topology"]]) for view in self._views(views, ownership))
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
-        """The arguments of a list, or of a topology's, with the tenant in its query.
+        """Return the arguments for a list handler, with MAC and conntrack queries limited to the tenant.
 
-        Raises NotFound where one names what is not the tenant's.
+        `topology` is the topology in the request path, if any. Raise NotFound if an argument names an object
+        that the tenant does not own.
         """
-        found, asked = dict(given), {"topology": topology, **given}
+        arguments, filters = dict(given), {"topology": topology, **given}
         for name, value in given.items():
             if isinstance(value, MacQuery | ConnectionQuery):
-                asked |= _conditions(value)
-                found[name] = replace(value, tenant=str(self._tenant))
-        self._check(asked)
-        return found
-
-    # -- what it sees --------------------------------------------------------------------------------------
+                filters |= _conditions(value)
+                arguments[name] = replace(value, tenant=str(self._tenant))
+        self._check(filters)
+        return arguments
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
-        known = self._own()
+        ownership = self._own()
         tenants = {view.topology: view for view in self.tenants(everywhere=everywhere)}
         return tuple(
-            _reduced(view, known[view.name], tenants.get(view.name))
+            _reduced(view, ownership[view.name], tenants.get(view.name))
             for view in self._host.inventory.topologies()
-            if view.name in known
+            if view.name in ownership
         )
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
-        mine = self._own_in(name)
+        owned = self._own_in(name)
         detail = self._host.inventory.topology(name, everywhere=everywhere)
-        return _reduced_detail(detail, mine, self.tenants(everywhere=everywhere))
+        return _reduced_detail(detail, owned, self.tenants(everywhere=everywhere))
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
-        known, tenants = self._own(), self.tenants(everywhere=everywhere)
+        ownership, tenants = self._own(), self.tenants(everywhere=everywhere)
         return tuple(
-            _reduced_detail(detail, known[detail.view.name], tenants)
+            _reduced_detail(detail, ownership[detail.view.name], tenants)
             for detail in self._host.inventory.details(everywhere=everywhere)
-            if detail.view.name in known
+            if detail.view.name in ownership
         )
 
     def stored(self, topology: str) -> Stored:
-        """With its generation, which is the whole topology's."""
-        mine, stored = self._own_in(topology), self._host.inventory.stored(topology)
-        sources = {entity: text for entity, text in stored.sources.items() if entity in mine.entities}
-        return Stored(mine.document, stored.generation, {}, sources, places=stored.places)
+        """Return the tenant's part of a stored topology, with the generation of the whole topology."""
+        owned, stored = self._own_in(topology), self._host.inventory.stored(topology)
+        sources = {entity: text for entity, text in stored.sources.items() if entity in owned.entities}
+        return Stored(owned.document, stored.generation, {}, sources, places=stored.places)
 
     def routers(self, *, everywhere: bool = False) -> tuple[RouterView, ...]:
-        """As the document has them: with the tenant's own networks and gateways alone."""
-        found = []
+        """Return the tenant's routers, each with only the networks and gateways that the tenant owns."""
+        routers = []
         for view in self.views(self._host.inventory.list_with_status(router_views, everywhere=everywhere)):
-            mine = self._own_in(view.topology)
-            networks = mine.of("networks", view.networks)
-            gateways = tuple(one for name in networks for one in mine.document.networks[name].gateway)
-            kept = {"networks": networks, "gateways": tuple(map(str, gateways)), "connects": ()}
-            found.append(view.model_copy(update={**kept, **own_nat_fields(view, mine)}))
-        return tuple(found)
+            owned = self._own_in(view.topology)
+            networks = owned.of("networks", view.networks)
+            gateways = tuple(
+                gateway for name in networks for gateway in owned.document.networks[name].gateway
+            )
+            visible = {"networks": networks, "gateways": tuple(map(str, gateways)), "connects": ()}
+            routers.append(view.model_copy(update={**visible, **own_nat_fields(view, owned)}))
+        return tuple(routers)
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         return self.views(self._host.inventory.tenants(everywhere=everywhere))
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
-        """As `AclLog.lines`; those of other tenants do not end the wait."""
+        """Return the tenant's ACL log lines after the line number `after`, waiting up to `timeout`.
+
+        Log lines of other tenants do not end the wait.
+        """
         deadline = time.monotonic() + timeout
         while True:
             lines = self._host.acl_log.lines(after, max(0.0, deadline - time.monotonic()))
-            mine = self.views(lines)
-            if mine or not lines or time.monotonic() >= deadline:
-                return mine
+            own_lines = self.views(lines)
+            if own_lines or not lines or time.monotonic() >= deadline:
+                return own_lines
             after = lines[-1].number
 
     def vms(self) -> tuple[VmView, ...]:
-        """Domains with a NIC of the tenant's, and of their NICs these."""
-        found = []
+        """Return the VMs in which the tenant owns a NIC, and hide all other NICs of those VMs."""
+        vms = []
         for view in self._host.vms.vms():
             nics = self.views(view.nics)
             if nics:
-                whole = len(nics) == len(view.nics)
-                found.append(view.model_copy(update={"nics": nics, "problem": view.problem if whole else ""}))
-        return tuple(found)
-
-    # -- questions -----------------------------------------------------------------------------------------
+                owns_all = len(nics) == len(view.nics)
+                vms.append(
+                    view.model_copy(update={"nics": nics, "problem": view.problem if owns_all else ""})
+                )
+        return tuple(vms)
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
-        """Flows of the tenant's entities. What the query names must be the tenant's, too."""
-        known = self._own()
+        """Return the flows of the tenant's objects. The query may name only objects of the tenant."""
+        ownership = self._own()
         self._check_query(query)
         try:
             views = self._host.flows.flows(replace(query, tenant=str(self._tenant), limit=None))
         except NotFound as error:
             raise NotFound("the query names an object that does not exist for this tenant") from error
-        entities = {f"{name}/{entity}" for name, mine in known.items() for entity in mine.entities}
+        entities = {f"{name}/{entity}" for name, owned in ownership.items() for entity in owned.entities}
         return islice((view for view in views if view.entity in entities), query.limit)
 
     def _check_query(self, query: FlowQuery) -> None:
-        unknown = type(query)()
-        asked = _conditions(query)
-        for name, value in asked.items():
-            if value != getattr(unknown, name) and name not in CONDITIONS:
+        defaults = type(query)()
+        filters = _conditions(query)
+        for name, value in filters.items():
+            if value != getattr(defaults, name) and name not in CONDITIONS:
                 raise self._unseen(
                     f"a token that is restricted to tenant '{self._tenant}' cannot request flows with "
                     f"the filter '{name}'"
                 )
-        self._check(asked)
+        self._check(filters)
 
     def _check(self, asked: Mapping[str, Any]) -> None:
-        """Raises NotFound where a condition names what is not the tenant's."""
+        """Raise NotFound if a query filter names an object that the tenant does not own."""
         if all(asked.get(name) is None for name in ("tenant", "topology", "bridge", *NAMING)):
             return
-        known = self._own()
+        ownership = self._own()
         if asked.get("tenant") not in (None, self._tenant.name, str(self._tenant)):
             raise NotFound(f"unknown tenant '{asked['tenant']}'")
         if asked.get("topology") is not None:
             self._own_in(asked["topology"])
         bridge = asked.get("bridge")
-        if bridge is not None and not any(bridge in mine.bridges for mine in known.values()):
+        if bridge is not None and not any(bridge in owned.bridges for owned in ownership.values()):
             raise NotFound(f"unknown bridge '{bridge}'")
         for name, (noun, kinds) in NAMING.items():
             text = asked.get(name)
-            if isinstance(text, str) and not has_entity(known, text, kinds):
+            if isinstance(text, str) and not has_entity(ownership, text, kinds):
                 raise NotFound(f"unknown {noun} '{text}'")
 
     def trace(self, request: TraceRequest) -> TraceView:
-        """Between ends of the tenant's, or to an address; refused where the path shows anything of others."""
-        known = self._own()
+        """Trace a packet from an endpoint of the tenant to another such endpoint or to an IP address.
+
+        Raise Forbidden if the path of the packet would reveal objects of other tenants.
+        """
+        ownership = self._own()
         for name in type(request).model_fields.keys() - ASKED:
             if getattr(request, name) != type(request).model_fields[name].get_default():
                 raise self._unseen(
@@ -271,38 +291,44 @@ class TenantScope:
                 f"a token that is restricted to tenant '{self._tenant}' cannot request a trace without "
                 "a destination"
             )
-        source = own_endpoint(known, request.source)
-        to = request.to if _is_address(request.to) else own_endpoint(known, request.to)
+        source = own_endpoint(ownership, request.source)
+        to = request.to if _is_address(request.to) else own_endpoint(ownership, request.to)
         try:
             view = self._host.traces.trace(request.model_copy(update={"source": source, "to": to}))
         except HostDown as error:
             raise Unreachable(HIDDEN_FAULT.reason, HIDDEN_FAULT.remedy) from error
-        ways = [way for way in (view.forth, view.back) if way is not None]
-        if not all(self._sees(way, known) for way in ways):
-            raise self._meets_others(ways, known)
+        paths = [path for path in (view.forth, view.back) if path is not None]
+        if not all(self._sees(path, ownership) for path in paths):
+            raise self._meets_others(paths, ownership)
         return self._without_foreign_fault(view)
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
-        """Hide the details of a fault in a part that the tenant does not own."""
-        for direction, way in (("forth", view.forth), ("back", view.back)):
-            if way is not None and way.fault is not None and not self.views([way.fault]):
+        """Hide the details of a fault in a trace if the tenant does not own the faulty component."""
+        for direction, path in (("forth", view.forth), ("back", view.back)):
+            if path is not None and path.fault is not None and not self.views([path.fault]):
                 sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
-                hidden = way.model_copy(update={"sentence": sentence, "fault": HIDDEN_FAULT})
-                whole = view.sentence.replace(way.sentence, sentence)
-                return view.model_copy(update={direction: hidden, "sentence": whole})
+                hidden = path.model_copy(update={"sentence": sentence, "fault": HIDDEN_FAULT})
+                summary = view.sentence.replace(path.sentence, sentence)
+                return view.model_copy(update={direction: hidden, "sentence": summary})
         return view
 
     def _meets_others(self, ways: Iterable[Way], known: dict[str, Own]) -> Forbidden:
-        """Why a trace is refused. An ACL that an interface of the tenant names is no secret to it."""
-        named = {
+        """Return the error for a trace whose path includes objects that the tenant does not own.
+
+        The error names a shared ACL only if an interface of the tenant uses that ACL, because the tenant then
+        already knows the name.
+        """
+        shared_acls = {
             f"{name}/acls/{acl}": acl
-            for name, mine in known.items()
-            for interface in mine.document.endpoints().values()
+            for name, owned in known.items()
+            for interface in owned.document.endpoints().values()
             for acl in interface.acls
-            if f"acls/{acl}" not in mine.entities
+            if f"acls/{acl}" not in owned.entities
         }
-        met = sorted({named[hop.entity] for way in ways for hop in way.hops if hop.entity in named})
-        if not met:
+        hit_acls = sorted(
+            {shared_acls[hop.entity] for path in ways for hop in path.hops if hop.entity in shared_acls}
+        )
+        if not hit_acls:
             return Forbidden(
                 (
                     "cannot show the trace: the path of the packet includes objects that are shared or "
@@ -312,7 +338,7 @@ class TenantScope:
             )
         return Forbidden(
             (
-                f"cannot show the trace: the packet passes through ACL '{met[0]}', which another tenant "
+                f"cannot show the trace: the packet passes through ACL '{hit_acls[0]}', which another tenant "
                 "also uses"
             ),
             (
@@ -322,20 +348,22 @@ class TenantScope:
         )
 
     def _sees(self, way: Way, known: dict[str, Own]) -> bool:
-        entities = {f"{name}/{entity}" for name, mine in known.items() for entity in mine.entities}
-        ends = {one for mine in known.values() for one in (*mine.ends, *mine.document.nodes)}
-        ends |= {service_end(network) for mine in known.values() for network in mine.document.networks}
+        entities = {f"{name}/{entity}" for name, owned in known.items() for entity in owned.entities}
+        endpoints = {
+            endpoint for owned in known.values() for endpoint in (*owned.ends, *owned.document.nodes)
+        }
+        endpoints |= {service_end(network) for owned in known.values() for network in owned.document.networks}
         uplinks = {
             name
             for topology in known
             for name, node in self._host.inventory.document(topology).nodes.items()
             if isinstance(node, Uplink)
         }
-        met = all(
+        hops_visible = all(
             not hop.entity or hop.entity in entities or hop.entity.partition("/")[2].startswith(OPEN_KINDS)
             for hop in way.hops
         )
-        return met and ends | uplinks >= set(way.reached)
+        return hops_visible and endpoints | uplinks >= set(way.reached)
 
 
 def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]:
@@ -343,21 +371,24 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
 
 
 def _is_own(view: View, mine: Own, tenant: str) -> bool:
-    """By the view's tenant where it has one, else by its owner."""
-    named = getattr(view, "tenant", "")
+    """Return whether a tenant owns a list item, based on its `tenant` field or else its `owner`."""
+    view_tenant = getattr(view, "tenant", "")
     return bool(view.owner) and (
-        named == tenant if named else view.owner.format_map(vars(view)) in mine.entities
+        view_tenant == tenant if view_tenant else view.owner.format_map(vars(view)) in mine.entities
     )
 
 
 def _without_others(view: V, mine: Own) -> V:
-    """The view without names of what is not the tenant's."""
-    kept = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
-    return view.model_copy(update=kept) if kept else view
+    """Return a list item without the names of objects that the tenant does not own."""
+    visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
+    return view.model_copy(update=visible) if visible else view
 
 
 def _reduced(view: TopologyView, mine: Own, tenant: TenantView | None) -> TopologyView:
-    """Status and reason of the tenant's own, for the topology's may name what others have."""
+    """Return a topology summary with the counts and the status of only the tenant's objects.
+
+    The status message of the whole topology could name objects of other tenants.
+    """
     document = mine.document
     status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {"reason": ""}
     counts = {"nodes": len(document.nodes), "networks": len(document.networks), "links": len(document.links)}
@@ -370,7 +401,7 @@ def _reduced_detail(detail: TopologyDetail, mine: Own, tenants: Iterable[TenantV
         view=_reduced(detail.view, mine, tenant),
         document=mine.document,
         tags={net: tag for net, tag in detail.tags.items() if net in mine.document.networks},
-        entities=tuple(one for one in detail.entities if one.entity in mine.entities),
+        entities=tuple(status for status in detail.entities if status.entity in mine.entities),
     )
 
 

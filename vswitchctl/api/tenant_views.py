@@ -1,6 +1,6 @@
-"""Remove the objects of other tenants from views that a tenant owns.
+"""Remove references to other tenants' objects from the list items that a tenant may see.
 
-A function that returns None hides the whole view. `TenantScope.reduced` calls these functions.
+`TenantScope.reduced` calls the functions of this module, and omits an item if the function returns None.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Parse posted topologies, in a thread: one of thousands of entities would block the event loop."""
+"""Parse the topology in a request body.
+
+The parser runs in a thread, because a topology with thousands of objects would block the event loop.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, d
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, sharing
 
 YAML: Final = "application/yaml"
-"""RFC 9512."""
+"""The media type of YAML, as defined in RFC 9512."""
 
 DOCUMENT: Final[dict[str, Any]] = {
     "requestBody": {
@@ -35,15 +38,22 @@ DOCUMENT: Final[dict[str, Any]] = {
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/TopologyDocument"}}},
     }
 }
-"""OpenAPI description of such a body. Generators of clients warn of a second type beside JSON."""
+"""The OpenAPI description of a request body that contains a topology.
+
+Only JSON is listed as a media type, because client generators warn about a second type.
+"""
 
 Stored = Callable[[str], Topology | None]
-"""Name -> the topology as it is declared, None where there is none."""
+"""A function that returns the stored topology with a given name, or None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Posted:
-    """A parsed body. body, layout: hashes of it, and of all of its topology but groups and ACLs."""
+    """A parsed request body, with the hashes that show whether the result can be reused.
+
+    `body` is the hash of the whole request body. `layout` is the hash of the topology without its groups and
+    ACLs.
+    """
 
     body: bytes
     layout: bytes
@@ -51,17 +61,17 @@ class _Posted:
 
 
 class DocumentParser:
-    """Parses documents that are posted one after another.
+    """Parses JSON topology documents, and reuses the Python objects of unchanged parts.
 
-    What equals the last one, or the stored topology, is the same objects as there: checks, plans and the
-    compiler go by that, and do again only what changed.
+    The objects come from the previous document or from the stored topology. The validator, the planner and
+    the compiler compare objects by identity, so they process only the changed parts.
     """
 
     def __init__(self) -> None:
         self._last: _Posted | None = None
 
     def __call__(self, body: bytes, stored: Stored) -> TopologyDocument:
-        """Raises ValidationError."""
+        """Parse a JSON topology document. Raise ValidationError if it does not match the schema."""
         last, digest = self._last, sha256(body).digest()
         if last is None or last.body != digest:
             last = _parsed(body, digest, last)
@@ -73,12 +83,12 @@ class DocumentParser:
 
 
 def _sharing(topology: Topology, stored: Stored) -> Topology:
-    there = stored(topology.name)
-    return topology if there is None else sharing(topology, there)
+    stored_topology = stored(topology.name)
+    return topology if stored_topology is None else sharing(topology, stored_topology)
 
 
 class FileParser:
-    """Reads topology files that are posted one after another; what is equal is the same objects, too."""
+    """Parses YAML topology files, and reuses the Python objects of unchanged parts."""
 
     def __init__(self) -> None:
         self._last: tuple[ReadFile, TopologyDocument] | None = None
@@ -87,7 +97,7 @@ class FileParser:
     def __call__(
         self, body: bytes, name: str, stored: Stored
     ) -> tuple[TopologyDocument, tuple[Finding, ...]]:
-        """The document, and its warnings. Raises InvalidTopology."""
+        """Parse a YAML file, and return its document and warnings. Raise InvalidTopology on errors."""
         source = Source(Place(name))
         try:
             text = decode(body, source)
@@ -108,7 +118,10 @@ class FileParser:
 
 @without_collecting
 def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
-    """last: gives its layout where that is the same. Raises ValidationError."""
+    """Parse a JSON request body. Raise ValidationError if the body does not match the schema.
+
+    If the topology differs from the previous request `last` only in groups and ACLs, the rest is reused.
+    """
     try:
         data = from_json(body)
         topology = data["topology"]
@@ -116,15 +129,19 @@ def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
         layout = sha256(to_json(topology)).digest()
         if last is not None and last.layout == layout:
             return _Posted(digest, layout, _with_policy(data, policy, last.document.topology))
-    except (ValueError, TypeError, KeyError, AttributeError):  # the whole model says what is wrong
+    except (ValueError, TypeError, KeyError, AttributeError):
+        # Fall back to validating the whole document, which reports the exact error.
         layout = b""
     return _Posted(digest, layout, TopologyDocument.model_validate_json(body))
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
-    """The document of `data` with the layout of the last topology. Raises ValidationError, a ValueError."""
-    read = Topology.model_validate_json(to_json({"name": last.name, **policy}))
-    topology = last.model_copy(update={name: getattr(read, name) for name in POLICY_SECTIONS})
+    """Build a document from `data`, using the topology `last` with the groups and ACLs in `policy`.
+
+    Raise ValidationError, which is a subclass of ValueError, if the data does not match the schema.
+    """
+    parsed = Topology.model_validate_json(to_json({"name": last.name, **policy}))
+    topology = last.model_copy(update={name: getattr(parsed, name) for name in POLICY_SECTIONS})
     return TopologyDocument.model_validate({**data, "topology": topology})
 
 
@@ -140,7 +157,11 @@ FileName = Annotated[
         ),
     ),
 ]
-"""Each entity's source has it: a small file with a long name would take much memory."""
+"""The query parameter that names the uploaded topology file.
+
+The length is limited because the source location of every object repeats the name. Even a small file with a
+long name would use much memory.
+"""
 
 
 async def _document(
@@ -149,8 +170,8 @@ async def _document(
     body = await request.body()
 
     def stored(name: str) -> Topology | None:
-        there = known(host, name)
-        return None if there is None else there.declared
+        stored_topology = known(host, name)
+        return None if stored_topology is None else stored_topology.declared
 
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != YAML:
         return await in_thread(waiting, lambda: _valid(body, stored))
@@ -159,12 +180,14 @@ async def _document(
 
 
 def _valid(body: bytes, stored: Stored) -> TopologyDocument:
-    """Raises RequestValidationError, as FastAPI would."""
+    """Parse a JSON topology, and report schema errors as RequestValidationError, as FastAPI does."""
     try:
         return _parse(body, stored)
     except ValidationError as error:
-        found = error.errors(include_url=False)
-        raise RequestValidationError([{**one, "loc": ("body", *one["loc"])} for one in found]) from error
+        errors = error.errors(include_url=False)
+        raise RequestValidationError(
+            [{**detail, "loc": ("body", *detail["loc"])} for detail in errors]
+        ) from error
 
 
 DocumentDep = Annotated[TopologyDocument, Depends(_document)]

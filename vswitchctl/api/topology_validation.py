@@ -1,4 +1,4 @@
-"""Validation of a posted topology in the daemon: a client may have sent anything."""
+"""Validate the topologies that clients send. The daemon does not rely on a client's own checks."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from vswitchctl.topology.validate import new_value_errors, policy_subject, valid
 
 
 def known(host: Host, name: str) -> Stored | None:
-    """The stored topology, None where there is none."""
+    """Return the stored topology with this name, or None if there is no such topology."""
     try:
         return host.inventory.stored(name)
     except NotFound:
@@ -37,7 +37,7 @@ def known(host: Host, name: str) -> Stored | None:
 
 
 def validation(draft: Draft) -> ValidationView:
-    """Every finding of a document, warnings too, and what its ACLs cost. Touches nothing."""
+    """Return all errors and warnings of a document, and the number of flows that each ACL needs."""
 
     def place(path: Path) -> Place:
         return place_of_source(draft.sources.get("/".join(map(str, path[:2])), ""))
@@ -57,24 +57,30 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def _of_kept(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
-    """An error of a node that the document lacks, with how to remove that. kept: such nodes."""
+    """Add removal instructions to an error about a node that is not in the topology file.
+
+    `kept` names the nodes that were added with a command or the API. Errors that concern neither these nodes
+    nor their links are returned unchanged.
+    """
     link = re.match(r"links\[(\d+)\]", error.path)
-    own = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
-    if not own and (link is None or int(link[1]) < len(topology.links)):
+    is_about_node = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
+    if not is_about_node and (link is None or int(link[1]) < len(topology.links)):
         return error
     removal = (
         "remove the node with 'vswitchctl node remove' and try again (the node was added with a command or "
         "the API, and is not in the topology file)"
     )
-    joint = " Or " if error.remedy.endswith("?") else "; or "
-    return dataclasses.replace(error, remedy=f"{error.remedy}{joint}{removal}" if error.remedy else removal)
+    separator = " Or " if error.remedy.endswith("?") else "; or "
+    return dataclasses.replace(
+        error, remedy=f"{error.remedy}{separator}{removal}" if error.remedy else removal
+    )
 
 
 def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
     """Check a document against the stored topologies. Return the topology that the document replaces."""
     name = document.topology.name
     stored = known(host, name)
-    # A rollback and its plan both send a document from the history, with `exact` set.
+    # `exact` marks a document from the history, which a client sends to plan or perform a rollback.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
@@ -93,11 +99,11 @@ def _past_versions(host: Host, name: str) -> Iterator[Topology]:
 def check(
     document: TopologyDocument, known: Stored | None = None, past: Callable[[], Iterable[Topology]] = tuple
 ) -> None:
-    """Check a document. Raises InvalidTopology with every error and its position in the sender's file.
+    """Validate a document, and raise InvalidTopology with every error and its position in the file.
 
-    `known` is the stored topology that the document replaces. The parts that are the same in both are treated
-    as valid. `past` returns earlier versions of the topology, and is called only if the document exceeds a
-    limit or has a value that only earlier releases accepted.
+    `known` is the stored topology that the document replaces. Parts that are unchanged from `known` are
+    treated as valid. `past` returns earlier versions of the topology, and is called only if the document
+    exceeds a limit or has a value that only earlier releases accepted.
     """
     topology, sources = document.topology, document.sources
 
@@ -132,12 +138,15 @@ def _found(document: TopologyDocument, known: Stored | None) -> tuple[Finding, .
 
     errors = validate_edit(topology, former, place)
     errors = tuple(_of_kept(error, document.topology, kept) for error in errors)
-    # Flow costs are known only of a valid document.
+    # The number of flows that the ACLs need can be computed only for a valid document.
     return errors or tuple(over_budget(acl_costs(document.topology), place))
 
 
 def _found_in_policy(document: TopologyDocument, former: Topology) -> tuple[Finding, ...]:
-    """The errors of ACLs and groups that differ from a valid topology with the same layout."""
+    """Return the errors in the ACLs and groups that differ from the valid topology `former`.
+
+    All other sections of the two topologies must be the same.
+    """
     topology = document.topology
 
     def place(path: Path) -> Place:
@@ -149,4 +158,4 @@ def _found_in_policy(document: TopologyDocument, former: Topology) -> tuple[Find
 
 
 _errors: Final = Latest(_found)
-"""An apply mostly follows the plan of the same document."""
+"""A validator that caches its last result, because clients usually plan a document before applying it."""

@@ -1,4 +1,4 @@
-"""The answer to a write: its operation, at once (202) or once it has ended."""
+"""Reply to a write request with its operation, either immediately or after the operation ends."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
 BEGUN: Final = "vswitchctl.begun"
-"""Key of an ASGI scope: a callback that gets the operation as soon as there is one."""
+"""The ASGI scope key of a callback that receives the request's operation as soon as it starts."""
 
 Wait = Annotated[
     float | None,
@@ -39,11 +39,11 @@ ACCEPTED: Final[dict[str, Any]] = {
         202: {"description": "The operation has started.", "headers": LOCATION},
     },
 }
-"""OpenAPI arguments of a route that answers with `Write.answer`."""
+"""The OpenAPI options of a route that starts an operation and replies with `Write.answer`."""
 
 
 class Write:
-    """A write of a topology: its precondition, and how long its caller waits for the end."""
+    """A request that changes a topology, with its precondition and the time its client will wait."""
 
     def __init__(
         self, request: Request, host: Host, waiting: CapacityLimiter, condition: Condition, wait: float | None
@@ -55,24 +55,28 @@ class Write:
         self._wait = wait
 
     def expected(self, topology: str) -> int | None:
-        """See `Condition.expected`."""
+        """Return the generation that the request expects the topology to have. See `Condition.expected`."""
         return self.condition.expected(self.host, topology)
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
-        """Start the operation: 200 where it was waited for and is done, 502 where it failed, else 202."""
+        """Start an operation, and return the HTTP reply.
+
+        If the client waits for the end, the status is 200 for success and 502 for failure. If the client does
+        not wait or the operation is still running, the status is 202.
+        """
         operation = await in_thread(self._waiting, start)
-        begun: Callable[[OperationView], None] | None = self._request.scope.get(BEGUN)
-        if begun is not None:
-            begun(operation)
+        on_started: Callable[[OperationView], None] | None = self._request.scope.get(BEGUN)
+        if on_started is not None:
+            on_started(operation)
         wait = self._wait
         view = await wait_for_end(self.host, self._waiting, operation, wait or 0.0)
         headers = {"Location": str(self._request.app.url_path_for("operation", operation_id=view.id))}
         if wait is not None and view.state is OperationState.FAILED:
             return problem_response(operation_problem(view), headers)
-        ended = wait is not None and view.state is OperationState.DONE
+        succeeded = wait is not None and view.state is OperationState.DONE
         return Response(
             view.model_dump_json(),
-            status_code=HTTPStatus.OK if ended else HTTPStatus.ACCEPTED,
+            status_code=HTTPStatus.OK if succeeded else HTTPStatus.ACCEPTED,
             media_type="application/json",
             headers=headers,
         )
@@ -92,4 +96,4 @@ async def _creation(
 
 ChangeDep = Annotated[Write, Depends(_change)]
 CreateDep = Annotated[Write, Depends(_creation)]
-"""Of a route that may create what it writes, so that If-None-Match applies, too."""
+"""The dependency for a write route that may create an object and so also accepts If-None-Match."""

@@ -1,1 +1,1 @@
-"""The HTTP server: listeners, rate limits, TLS, authentication, ETags, idempotency keys."""
+"""The API's HTTP server, with rate limits, TLS, authentication, ETags and idempotency keys."""

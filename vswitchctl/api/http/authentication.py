@@ -1,6 +1,6 @@
-"""Authentication and authorization of API calls, rate limits by caller, and the audit log.
+"""Authenticate, authorize and rate-limit API requests, and write the audit log.
 
-A call is checked before a byte of its body is read. A refused call reaches no route.
+Each request is checked before its body is read. A refused request never reaches a route.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ _log = logging.getLogger(__name__)
 
 REALM = 'Bearer realm="vswitchctl"'
 COMPLAINTS_A_SECOND, COMPLAINTS_AT_ONCE = 0.1, 3
-"""Rate limit of log lines about one unauthenticated peer, which must not be able to fill the log."""
+"""The rate and the burst size of log warnings about each unauthenticated client.
+
+The limit prevents such a client from filling the log.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +51,10 @@ class Refusal:
 
 
 class Guard:
-    """ASGI middleware. A connection without a `Peer` is unauthenticated."""
+    """ASGI middleware that authenticates, rate-limits and authorizes each request.
+
+    A request whose ASGI scope has no `Peer` is treated as unauthenticated.
+    """
 
     def __init__(self, app: ASGIApp, api: FastAPI, tokens: TokenService, limits: ApiLimits) -> None:
         self._app = app
@@ -95,15 +101,21 @@ class Guard:
             return Refusal(problem_of(error), {"Retry-After": "1"} if error.retryable else {})
 
     def _bearer(self, peer: Peer, headers: Headers) -> Caller | None:
-        """Raises Unreachable where tokens were never read."""
-        given = headers.getlist("authorization")
-        if not peer.address or len(given) != 1:
+        """Return the caller that the bearer token identifies, or None if there is no valid token.
+
+        Raise Unreachable if the daemon has never been able to read the tokens from the database.
+        """
+        authorizations = headers.getlist("authorization")
+        if not peer.address or len(authorizations) != 1:
             return None
-        scheme, _, token = given[0].partition(" ")
+        scheme, _, token = authorizations[0].partition(" ")
         return self._tokens.known(token.strip()) if scheme.lower() == "bearer" else None
 
     def _unauthenticated(self, peer: Peer, given: bool) -> Refusal:
-        """401, and 429 above the peer's rate limit. given: there was a token, though an invalid one."""
+        """Refuse an unauthenticated client with status 401, or with 429 if it exceeds its rate limit.
+
+        `given` is true if the request contained an invalid token, and false if it contained no token.
+        """
         site = site_of(peer.address) if peer.address else ""
         if not self._complaints.take(site):
             _log.warning(
@@ -122,7 +134,8 @@ class Guard:
                 "--token-file FILE"
             ),
         )
-        challenge = f'{REALM}, error="invalid_token"' if given else REALM  # RFC 6750 section 3
+        # RFC 6750 section 3 defines the format of the WWW-Authenticate header.
+        challenge = f'{REALM}, error="invalid_token"' if given else REALM
         return Refusal(problem, {"WWW-Authenticate": challenge})
 
     def _find(self, scope: Scope) -> Call | None:
@@ -131,9 +144,10 @@ class Guard:
         return self._calls.find(scope["method"], scope["path"])
 
     def _limited(self, caller: Caller) -> Refusal | None:
-        """429 above the caller's limits.
+        """Return a 429 refusal if the caller exceeds its rate or concurrency limit, otherwise None.
 
-        Root and the daemon's own user, at the unix socket, have none: they could stop the daemon anyway.
+        On the Unix socket, root and the daemon's own user have no limits, because these users could stop the
+        daemon anyway.
         """
         if not caller.account:
             return None
@@ -144,22 +158,26 @@ class Guard:
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
-        before = ACTING.set(caller.name)
-        held = self._concurrent.held(caller.account) if caller.account else nullcontext()
+        context_token = ACTING.set(caller.name)
+        slot = self._concurrent.held(caller.account) if caller.account else nullcontext()
         try:
-            with held, self._sessions.entered(caller, peer):
+            with slot, self._sessions.entered(caller, peer):
                 yield
         finally:
-            ACTING.reset(before)
+            ACTING.reset(context_token)
 
 
 def calls_of(api: FastAPI) -> Calls:
-    """Every call of the application, with the role that it needs."""
+    """Return all routes of the application, each with the role that the route requires."""
     return Calls(api.router.routes, frozenset({api.openapi_url} if api.openapi_url else ()))
 
 
 def _too_many(seconds: float, rates: Buckets) -> Refusal:
-    """429 (RFC 6585 section 4). RateLimit (draft-ietf-httpapi-ratelimit-headers): 0 left, and until when."""
+    """Build a refusal with the status 429 Too Many Requests (RFC 6585 section 4).
+
+    The RateLimit header (draft-ietf-httpapi-ratelimit-headers) states that the quota is used up, and how long
+    the client must wait.
+    """
     wait = max(1, math.ceil(seconds))
     problem = Problem(
         type=URN + "too-many-requests",
@@ -171,19 +189,23 @@ def _too_many(seconds: float, rates: Buckets) -> Refusal:
         ),
         remedy=f"try again in {wait} s",
     )
-    said = {
+    headers = {
         "Retry-After": str(wait),
         "RateLimit-Policy": rates.policy,
         "RateLimit": f'"calls";r=0;t={wait}',
     }
-    return Refusal(problem, said)
+    return Refusal(problem, headers)
 
 
 def _refused(caller: Caller, call: Call | None) -> Refusal | None:
-    """403 where the caller's role or tenant forbids the call. That a route does not exist is no secret."""
+    """Return a 403 refusal if the caller's role or tenant forbids the request, otherwise None.
+
+    A request for an unknown route is not refused here, because any caller may learn that a route does not
+    exist.
+    """
     if call is None:
         return None
-    what = f"{call.method} {call.path}"
+    route = f"{call.method} {call.path}"
     if not caller.role.includes(call.role):
         remedy = (
             "ask an admin to create a token with this command: vswitchctl token create --role "
@@ -191,7 +213,7 @@ def _refused(caller: Caller, call: Call | None) -> Refusal | None:
         )
         error = Forbidden(
             (
-                f"the request {what} needs the role {call.role.value}, but the caller ({caller.name}) has "
+                f"the request {route} needs the role {call.role.value}, but the caller ({caller.name}) has "
                 f"the role {caller.role.value}"
             ),
             (
@@ -205,7 +227,7 @@ def _refused(caller: Caller, call: Call | None) -> Refusal | None:
         error = Forbidden(
             (
                 f"the caller ({caller.name}) has access only to tenant '{caller.tenant}'. The request "
-                f"{what} is refused, because it is not limited to one tenant"
+                f"{route} is refused, because it is not limited to one tenant"
             ),
             (
                 "ask an admin to create a token without a tenant restriction: vswitchctl token create "
@@ -227,9 +249,10 @@ def _watched(send: Send, caller: Caller, peer: Peer, scope: Scope, call: Call | 
 
 
 def _audit(caller: Caller, peer: Peer, scope: Scope, call: Call | None, status: int) -> None:
-    """Log each call that needs more than a viewer, done or refused: caller, peer, method, path, status.
+    """Write an audit log line for a request that needs more than the viewer role, even if refused.
 
-    The query and the headers stay out, and texts are quoted, so that none forges a line (log injection).
+    The line contains the caller, the client address, the method, the path and the status. To prevent log
+    injection, the line omits the query and the headers, and quotes the caller and the path.
     """
     if call is not None and call.role is not Role.VIEWER:
         path = json.dumps(scope["path"])

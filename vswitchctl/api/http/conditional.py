@@ -1,8 +1,8 @@
-"""ETags and conditional requests (If-Match, If-None-Match): RFC 9110 sections 8.8.3 and 13.
+"""ETags and conditional requests with If-Match or If-None-Match (RFC 9110 sections 8.8.3, 13).
 
-The ETag of declared data is its topology's generation. Where an answer has more, such as the status of
-entities, a digest follows: `"7;0f3a..."`. The condition of a write is compared with the generation alone, so
-either may stand in If-Match.
+The ETag of configuration data is the generation number of its topology. If a reply also contains runtime
+state, a digest of the reply follows the number, as in `"7;0f3a..."`. A write request compares only the
+generation, so If-Match accepts both forms.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from vswitchctl.errors import NotFound, Outdated
 _TAG: Final = re.compile(r'(W/)?"([^"]*)"')
 
 GENERATION_MAX: Final = 2**63 - 1
-"""The largest integer of the intent database (RFC 7047 section 3.1)."""
+"""The highest possible generation, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
 
 IfNoneMatch = Annotated[
     str | None,
@@ -47,22 +47,28 @@ TAGGED: Final[dict[str, Any]] = {
         304: {"description": "The object has not changed: its ETag matches the If-None-Match header."},
     }
 }
-"""OpenAPI responses of a route that answers with `represented`."""
+"""The OpenAPI description of the replies of a route that supports ETags."""
 
 
 def represented(request: Request, generation: int, content: str, *, state: bool = False) -> Response:
-    """The content with its ETag, or 304. state: it has more than declared data, so a digest is needed."""
+    """Return a JSON reply with an ETag, or status 304 if the ETag matches If-None-Match.
+
+    Set `state` if the content includes runtime state. The ETag then also contains a digest of the content.
+    """
     digest = f";{hashlib.blake2b(content.encode(), digest_size=8).hexdigest()}" if state else ""
     tag = f"{generation}{digest}"
     headers = {"ETag": f'"{tag}"'}
-    asked = request.headers.get("if-none-match", "")
-    if asked.strip() == "*" or tag in (found[2] for found in _TAG.finditer(asked)):
+    if_none_match = request.headers.get("if-none-match", "")
+    if if_none_match.strip() == "*" or tag in (match[2] for match in _TAG.finditer(if_none_match)):
         return Response(status_code=HTTPStatus.NOT_MODIFIED, headers=headers)
     return Response(content, media_type="application/json", headers=headers)
 
 
 class Condition:
-    """Precondition of a write (optimistic locking): If-Match, or If-None-Match, with `*` to create only."""
+    """The If-Match and If-None-Match headers of a write request, used for optimistic locking.
+
+    With `If-None-Match: *`, the request may only create a new object.
+    """
 
     def __init__(self, if_match: str | None, if_none_match: str | None) -> None:
         self._match = if_match
@@ -70,26 +76,30 @@ class Condition:
 
     @property
     def absent(self) -> bool:
-        """Whether the write may only create."""
+        """Return whether the request requires that the object does not exist yet (`If-None-Match: *`)."""
         return (self._none or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
-        """The generation to expect, 0 for none, None without a condition. Raises Outdated. May block."""
+        """Return the generation that the topology must have for the write to succeed.
+
+        Return 0 if the topology must not exist, and None if the request has no precondition. Raise Outdated
+        if the precondition is already known to fail. This method may block.
+        """
         if self._match is None and (self.absent or self._none is None):
             return 0 if self.absent else None
-        now = _now(host, topology)
+        current = _now(host, topology)
         if self._match is None:
-            return self._another(topology, now)
-        if self._match.strip() == "*" and now:
-            return now
-        named = [int(text) for weak, text in _tags(self._match) if not weak and text.isdecimal()]
-        known = [one for one in named if one <= GENERATION_MAX]
-        if now in known or len(known) == 1:
-            return now if now in known else known[0]
+            return self._another(topology, current)
+        if self._match.strip() == "*" and current:
+            return current
+        requested = [int(text) for weak, text in _tags(self._match) if not weak and text.isdecimal()]
+        candidates = [generation for generation in requested if generation <= GENERATION_MAX]
+        if current in candidates or len(candidates) == 1:
+            return current if current in candidates else candidates[0]
         required = self._match[:80]
         raise Outdated(
-            f"topology '{topology}' is at generation {now}, but the If-Match header requires {required}"
-            if now
+            f"topology '{topology}' is at generation {current}, but the If-Match header requires {required}"
+            if current
             else f"topology '{topology}' is not stored, but the If-Match header requires {required}",
             (
                 "fetch the current version of the topology, check what has changed, and then send your "
@@ -98,7 +108,10 @@ class Condition:
         )
 
     def _another(self, topology: str, now: int) -> int:
-        """The present generation, which If-None-Match must not name: RFC 9110 section 13.1.2."""
+        """Return the current generation `now`, or raise Outdated if If-None-Match lists it.
+
+        See RFC 9110 section 13.1.2.
+        """
         if str(now) in (text for _, text in _tags(self._none or "")):
             raise Outdated(
                 (
@@ -114,8 +127,8 @@ class Condition:
 
 
 def _tags(header: str) -> list[tuple[str | None, str]]:
-    """'W/' or None, and the generation, of each ETag."""
-    return [(found[1], found[2].partition(";")[0]) for found in _TAG.finditer(header)]
+    """Return the weakness prefix ('W/' or None) and the generation of each ETag in a header."""
+    return [(match[1], match[2].partition(";")[0]) for match in _TAG.finditer(header)]
 
 
 def _now(host: Host, topology: str) -> int:

@@ -1,4 +1,4 @@
-"""HEAD wherever there is GET: the same headers, and no content (RFC 9110 section 9.3.2)."""
+"""Support HEAD on every GET route, with the same headers and no body (RFC 9110 section 9.3.2)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 
 class HeadAsGet:
-    """ASGI middleware, outside all that depends on a request's method. A stream ends after its headers."""
+    """ASGI middleware that runs a HEAD request as a GET request and discards the reply body.
+
+    This middleware must run before all code that depends on the request method. A streaming reply ends after
+    its headers.
+    """
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

@@ -1,8 +1,8 @@
-"""Idempotency-Key: a write that is retried because its answer was lost is done once.
+"""Support the Idempotency-Key header, so that a retried write request is executed only once.
 
-The same key with the same request answers with the same operation, as it stands then; with another request it
-is an error. Refused requests are not remembered: nothing was done, and a retry may succeed. Keys are kept in
-the daemon's memory and end with it, as operations do.
+If a client repeats a request with the same key, the reply is the current state of the original operation.
+Reusing a key for a different request is an error. A refused request is not cached, because it changed nothing
+and a retry may succeed. Keys and operations are stored in memory, and are lost when the daemon exits.
 """
 
 from __future__ import annotations
@@ -31,29 +31,39 @@ from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.operations import OperationView
 
 HEADER: Final = "Idempotency-Key"
-"""draft-ietf-httpapi-idempotency-key-header."""
+"""The name of the request header, as defined in draft-ietf-httpapi-idempotency-key-header."""
 
 KEPT: Final = 256
-"""Maximum number of keys; the oldest are evicted. As many as operations that the daemon remembers."""
+"""The maximum number of cached idempotency keys. The oldest key is evicted first.
+
+The daemon remembers the same number of operations.
+"""
 
 SECONDS: Final = 24 * 3600.0
-"""Lifetime of a key. Clients retry for minutes; a key of yesterday belongs to another request."""
+"""The lifetime of an idempotency key in seconds.
+
+Clients retry within minutes, so a key that is reused a day later belongs to a different request.
+"""
 
 LONGEST: Final = 255
-"""Maximum length of a key in characters; a UUID has 36."""
+"""The maximum length of an idempotency key in characters. A UUID needs 36 characters."""
 
 ANSWER_MAX: Final = 64 * 1024
-"""Bytes of an answer that is kept. Answers to writes have some hundred."""
+"""The maximum size in bytes of a cached reply. A typical write reply has a few hundred bytes."""
 
 WRITES: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 
 ASKING: Final = (":plan", ":plan-destroy", ":validate", "/trace", "/trace/switch")
-"""Path suffixes of POST calls that only read, and need no key."""
+"""The path suffixes of POST routes that change nothing and therefore need no idempotency key."""
 
 
 @dataclass
 class _Answer:
-    """A response to replay. operation: its id, where there is one; else the response as it was sent."""
+    """A cached reply that is sent again when a client retries its request.
+
+    If the request started an operation, `operation` is the ID of that operation. Otherwise, the remaining
+    fields hold the original HTTP response.
+    """
 
     operation: str | None = None
     status: int = 0
@@ -63,7 +73,11 @@ class _Answer:
 
 @dataclass
 class _Record:
-    """answer: None where the request was refused, so that a retry runs again."""
+    """The cache entry for one idempotency key.
+
+    `request` is a hash of the original request. The future `answer` resolves to None if the request was
+    refused, so that a retry is executed again.
+    """
 
     request: bytes
     since: float
@@ -71,7 +85,11 @@ class _Record:
 
 
 class IdempotencyKeys:
-    """ASGI middleware, for one event loop. Each caller (by its Authorization) has keys of its own."""
+    """ASGI middleware that replays the cached reply if a write repeats an idempotency key.
+
+    Keys are stored separately for each value of the Authorization header. Use an instance from only one event
+    loop.
+    """
 
     def __init__(self, app: ASGIApp, kept: int = KEPT, seconds: float = SECONDS) -> None:
         self._app = app
@@ -109,9 +127,9 @@ class IdempotencyKeys:
                 )
                 await _refusal(detail, HTTPStatus.UNPROCESSABLE_ENTITY)(scope, receive, send)
                 return
-            known = await asyncio.shield(record.answer)
-            if known is not None:
-                await _again(known, scope, receive, send)
+            cached_reply = await asyncio.shield(record.answer)
+            if cached_reply is not None:
+                await _again(cached_reply, scope, receive, send)
                 return
         await self._first(key, digest, body, scope, receive, send)
 
@@ -145,26 +163,31 @@ class IdempotencyKeys:
             await self._app({**scope, BEGUN: begun}, _from(body, receive), noting)
         finally:
             if not record.answer.done():
-                good = sent.status and sent.status < HTTPStatus.BAD_REQUEST and len(sent.body) <= ANSWER_MAX
-                if not good and self._records.get(key) is record:
+                cacheable = (
+                    sent.status and sent.status < HTTPStatus.BAD_REQUEST and len(sent.body) <= ANSWER_MAX
+                )
+                if not cacheable and self._records.get(key) is record:
                     del self._records[key]
-                record.answer.set_result(sent if good else None)
+                record.answer.set_result(sent if cacheable else None)
 
 
 def _from(body: bytes, receive: Receive) -> Receive:
-    """A `receive` that replays the body, and then passes on what comes."""
-    left = [body]
+    """Return an ASGI `receive` function that first delivers `body` and then calls `receive`."""
+    pending = [body]
 
     async def again() -> Message:
-        if left:
-            return {"type": "http.request", "body": left.pop(), "more_body": False}
+        if pending:
+            return {"type": "http.request", "body": pending.pop(), "more_body": False}
         return await receive()
 
     return again
 
 
 def _digest(scope: Scope, headers: Headers, body: bytes) -> bytes:
-    """Fingerprint of a request: all that it asks to be done, without `wait`."""
+    """Return a hash of a request's method, path, query, preconditions and body.
+
+    The hash ignores the `wait` parameter, because that parameter does not affect what the request changes.
+    """
     query = sorted(pair for pair in parse_qsl(scope["query_string"].decode("latin-1")) if pair[0] != "wait")
     conditions = (headers.get("if-match", ""), headers.get("if-none-match", ""))
     parts = (scope["method"], scope["path"], repr(query), *conditions)
@@ -182,7 +205,10 @@ async def _again(known: _Answer, scope: Scope, receive: Receive, send: Send) -> 
 
 
 async def _operation(operation_id: str, scope: Scope) -> Response:
-    """The operation's present answer, after waiting as long as this caller asks."""
+    """Reply to a retried request with the current state of the original operation.
+
+    If the retry has a `wait` parameter, first wait up to that many seconds for the operation to end.
+    """
     request = Request(scope)
     host, waiting = request.app.state.host, request.app.state.waiting
     try:
@@ -198,9 +224,12 @@ async def _operation(operation_id: str, scope: Scope) -> Response:
 
 
 def _seconds(request: Request) -> float | None:
-    """`wait` of a retry, which was validated in the first request alone, and may differ from it."""
-    given = request.query_params.get("wait", "")
-    return min(float(given), MAX_WRITE_WAIT) if given.replace(".", "", 1).isdecimal() else None
+    """Return the `wait` parameter of a retried request, or None if it is missing or invalid.
+
+    FastAPI validated only the original request, and the retry may have a different value.
+    """
+    wait_text = request.query_params.get("wait", "")
+    return min(float(wait_text), MAX_WRITE_WAIT) if wait_text.replace(".", "", 1).isdecimal() else None
 
 
 def _refusal(

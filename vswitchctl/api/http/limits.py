@@ -1,4 +1,4 @@
-"""Rate limits (token buckets), concurrency and size limits: they bound memory, threads and connections."""
+"""Rate, concurrency and size limits that bound the API's use of memory, threads and sockets."""
 
 from __future__ import annotations
 
@@ -19,31 +19,48 @@ from vswitchctl.model.views.tokens import Role
 from vswitchctl.settings import Settings
 
 BODY_MAX = 32 * 2**20
-"""Bytes. A document of 10,000 namespaces with their sources takes about 3 MiB."""
+"""The maximum size of a request body in bytes.
+
+A topology document with 10,000 namespaces and their source locations needs about 3 MiB.
+"""
 
 VIEWER_BODY_MAX = 4 * 2**20
-"""Bytes, for viewers, which may plan but not apply: one token may ask for many plans at once."""
+"""The maximum size in bytes of a request body from a caller with the viewer role.
+
+A viewer cannot apply a topology, but one viewer token can request many plans at the same time.
+"""
 
 UNREAD_MAX = 2 * BODY_MAX
-"""Bytes of a refused body that are read and discarded; then the connection is closed."""
+"""The server discards at most this many bytes of a refused request body before it disconnects."""
 
 BODY_RATE = 50_000
-"""Minimum rate of a request body in bytes a second, after its first seconds."""
+"""The minimum upload rate of a request body in bytes per second, after an initial grace period."""
 
 PEERS_KEPT = 4096
-"""Maximum number of token buckets. An evicted one was full, or its peer is one of very many."""
+"""The maximum number of token buckets in a rate limiter.
+
+The least recently used bucket is evicted. Unless there are very many clients, that bucket has already
+refilled.
+"""
 
 SITE_PREFIX = 64
-"""RFC 7421: the holder of one IPv6 address has the /64 around it."""
+"""The prefix length by which IPv6 clients are grouped for rate and connection limits.
+
+A client with one IPv6 address usually controls the whole /64 (RFC 7421).
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ApiLimits:
-    """Timeouts of a request's steps in seconds, and limits of calls and connections.
+    """The timeouts, in seconds, and the request and connection limits of the API server.
 
-    head: a request's head, from its first byte or the connection's beginning. body: before BODY_RATE counts.
-    write: a client that reads nothing. connections: of one listener. rate, burst: calls a second and at once,
-    of one token or peer. concurrent: calls of one token in progress.
+    `head` is the timeout for the request headers, counted from their first byte or from the start of the
+    connection. `body` is the grace period before `BODY_RATE` applies. `write` is the timeout for a client
+    that has stopped reading.
+
+    `connections` limits the connections of each listener. `rate` is the number of requests per second for
+    each token or client, and `burst` is the burst size. `concurrent` limits the requests in progress for each
+    token.
     """
 
     head: float = 10.0
@@ -70,15 +87,18 @@ def limits_of(settings: Settings) -> ApiLimits:
 
 
 def site_of(address: str) -> str:
-    """What counts as one peer: an IPv4 address, or the /64 of an IPv6 address."""
-    found = ip_address(address.partition("%")[0])
-    if not isinstance(found, IPv6Address):
-        return str(found)
-    return str(found.ipv4_mapped or IPv6Address(int(found) >> SITE_PREFIX << SITE_PREFIX))
+    """Return the key under which a client is limited: its IPv4 address, or its IPv6 /64 prefix."""
+    client_ip = ip_address(address.partition("%")[0])
+    if not isinstance(client_ip, IPv6Address):
+        return str(client_ip)
+    return str(client_ip.ipv4_mapped or IPv6Address(int(client_ip) >> SITE_PREFIX << SITE_PREFIX))
 
 
 class Buckets:
-    """Rate limiter: token buckets by key, of `burst` calls, refilled at `rate` a second. For one thread."""
+    """A rate limiter with one token bucket for each key. This class is not thread-safe.
+
+    A bucket allows `burst` requests at once, and refills at `rate` requests per second.
+    """
 
     def __init__(self, rate: float, burst: int, clock: Callable[[], float] = time.monotonic) -> None:
         self.rate = rate
@@ -87,25 +107,31 @@ class Buckets:
         self._known: OrderedDict[str, tuple[float, float]] = OrderedDict()
 
     def take(self, key: str) -> float:
-        """0.0 where the call may go on, else the seconds until the next may."""
+        """Take one token from the key's bucket, and return 0.0 if the request is allowed.
+
+        If the bucket is empty, return the number of seconds until the next token is available.
+        """
         now = self._clock()
-        left, then = self._known.pop(key, (float(self.burst), now))
-        left = min(float(self.burst), left + (now - then) * self.rate)
-        allowed = left >= 1
-        left -= 1 if allowed else 0
-        self._known[key] = left, now
+        tokens, updated_at = self._known.pop(key, (float(self.burst), now))
+        tokens = min(float(self.burst), tokens + (now - updated_at) * self.rate)
+        allowed = tokens >= 1
+        tokens -= 1 if allowed else 0
+        self._known[key] = tokens, now
         if len(self._known) > PEERS_KEPT:
             self._known.popitem(last=False)
-        return 0.0 if allowed else (1 - left) / self.rate
+        return 0.0 if allowed else (1 - tokens) / self.rate
 
     @property
     def policy(self) -> str:
-        """Of the header RateLimit-Policy (draft-ietf-httpapi-ratelimit-headers): quota and window."""
+        """Return the quota and the time window as the value of a RateLimit-Policy header.
+
+        The format is defined in draft-ietf-httpapi-ratelimit-headers.
+        """
         return f'"calls";q={self.burst};w={max(1, math.ceil(self.burst / self.rate))}'
 
 
 class Slots:
-    """Concurrency limiter: what each key holds, of a maximum of `each`. For one thread."""
+    """A concurrency limiter with a fixed number of slots per key. This class is not thread-safe."""
 
     def __init__(self, each: int) -> None:
         self._each = each
@@ -126,7 +152,10 @@ class Slots:
 
 
 class BodyLimit:
-    """ASGI middleware behind the guard: reading more than `limit` bytes of a body ends in 413."""
+    """ASGI middleware that replies with status 413 if a request body exceeds `limit` bytes.
+
+    This middleware must run after authentication, because viewers have a lower limit.
+    """
 
     def __init__(self, app: ASGIApp, limit: int = BODY_MAX) -> None:
         self._app = app
@@ -138,14 +167,14 @@ class BodyLimit:
             return
         headers = Headers(scope=scope)
         declared = headers.get("content-length", "")
-        taken = int(declared) if declared.isdigit() else 0
+        declared_length = int(declared) if declared.isdigit() else 0
         caller = scope["state"]["caller"]
         limit = min(self._limit, VIEWER_BODY_MAX) if caller.role is Role.VIEWER else self._limit
         received = 0
 
         async def limited() -> Message:
             nonlocal received
-            if taken > limit:
+            if declared_length > limit:
                 raise _too_large(limit, headers)
             message = await receive()
             received += len(message.get("body", b""))
@@ -162,9 +191,10 @@ def _too_large(limit: int, request: Headers) -> HTTPException:
 
 
 def unread(request: Headers) -> dict[str, str]:
-    """Headers of an answer that leaves the body of its request unread.
+    """Return the extra headers for a reply that is sent without reading the request body.
 
-    A body in transit is still received and discarded: closing the connection would make the kernel send a
-    reset, and lose the answer (RFC 9112 section 9.6). After `Expect` no body follows, so the connection ends.
+    The connection normally stays open, and the server discards the incoming body. Closing the connection
+    would make the kernel send a TCP reset, and the client would lose the reply (RFC 9112 section 9.6). If the
+    request has an `Expect` header, no body will follow, so the reply closes the connection.
     """
     return {"Connection": "close"} if "expect" in request else {}

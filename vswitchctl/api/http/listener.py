@@ -1,7 +1,8 @@
-"""Accept loop with connection limits: a connection counts from accept(), before its TLS handshake.
+"""Accept API connections, and enforce the connection limits before the TLS handshake.
 
-uvicorn has one protocol and one TLS context for all its sockets, and asyncio's own servers count nothing and
-give a handshake a minute. So connections are accepted here, and handed to uvicorn's protocol afterwards.
+uvicorn uses one protocol and one TLS context for all its sockets. The servers of asyncio do not limit
+connections, and allow a minute for a handshake. This module therefore accepts connections itself, and then
+passes them to uvicorn's protocol.
 """
 
 from __future__ import annotations
@@ -22,23 +23,27 @@ from vswitchctl.api.http.protocol import BoundedProtocol
 from vswitchctl.api.http.tls import Telling
 
 RETRY_SECONDS = 1.0
-"""Wait after a shortage of descriptors or memory: no event reports its end (asyncio waits as long)."""
+"""The delay in seconds before accept() is retried after a shortage of descriptors or memory.
+
+No event signals the end of such a shortage. asyncio uses the same delay.
+"""
 
 COMPLAINT_SECONDS = 10.0
-"""Minimum interval of log lines about refused connections."""
+"""The minimum number of seconds between two log warnings about refused connections."""
 
 KEEP_IDLE = 30
-"""TCP keepalive: idle seconds before the first probe, tcp(7)."""
+"""The number of idle seconds before the first TCP keepalive probe. See tcp(7)."""
 
 _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
 class Listener:
-    """A listening socket, not blocking. protocol: makes that of an accepted connection.
+    """A non-blocking listening socket, with the functions that set up each accepted connection.
 
-    tls: gives the context for the next handshake; None is plain.
-    peer: identifies the other end of a connection; raises OSError where that is gone.
+    `protocol` creates the HTTP protocol object of a connection. `peer` identifies the client, and raises
+    OSError if the client has disconnected. `tls` returns the SSL context for the next handshake, and is None
+    for a listener without TLS.
     """
 
     listening: socket.socket
@@ -48,7 +53,7 @@ class Listener:
 
 
 class Door:
-    """Accepts connections of one listener, up to the limits in all and for each peer."""
+    """Accepts the connections of one listener, and enforces the total and per-client limits."""
 
     def __init__(self, listener: Listener, limits: ApiLimits) -> None:
         self._listener = listener
@@ -63,7 +68,7 @@ class Door:
         self._accepting = asyncio.get_running_loop().create_task(self._accept())
 
     async def close(self) -> None:
-        """Stop accepting. Established connections stay; those in their TLS handshake end."""
+        """Stop accepting connections, and abort TLS handshakes. Established connections stay open."""
         if self._accepting is not None:
             self._accepting.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -78,7 +83,7 @@ class Door:
             try:
                 connection, _ = await loop.sock_accept(self._listener.listening)
             except ConnectionError:
-                continue  # it was gone before it was taken
+                continue  # The client disconnected before the server accepted the connection.
             except OSError as error:
                 _log.error("cannot accept connections: %s", error.strerror)
                 await asyncio.sleep(RETRY_SECONDS)
@@ -88,14 +93,14 @@ class Door:
             task.add_done_callback(self._tasks.discard)
 
     async def _serve(self, connection: socket.socket) -> None:
-        """One connection, from here to its end."""
+        """Serve an accepted connection until it closes, or close it at once if a limit is reached."""
         try:
             peer = self._listener.peer(connection)
         except OSError:
-            connection.close()  # gone already
+            connection.close()  # The client has already disconnected.
             return
         site = site_of(peer.address) if peer.address else ""
-        # Local processes, at the unix socket, have no limit for each peer.
+        # The per-client connection limit does not apply to local processes on the Unix socket.
         if not self._all.free("") or (site and not self._each.free(site)):
             connection.close()
             self._complain(f"closed a connection from client {peer}: too many connections are open")
@@ -115,7 +120,8 @@ class Door:
         seconds, tls = None, None
         if self._listener.tls is not None:
             seconds, tls = self._limits.head, Telling(self._listener.tls(), connection)
-        context: Any = tls  # typed as an SSLContext, of which one method is used
+        # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
+        context: Any = tls
         try:
             await loop.connect_accepted_socket(
                 made,
@@ -124,10 +130,12 @@ class Door:
                 ssl_handshake_timeout=seconds,
                 ssl_shutdown_timeout=seconds,
             )
-        except OSError as error:  # no TLS, not in time, or gone; the socket is closed by its transport
-            wrong = _wrong_certificate(error)
-            if wrong:
-                self._complain(f"refused a connection from client {peer}: {wrong}")
+        except OSError as error:
+            # The TLS handshake failed or timed out, or the client disconnected. The transport closes the
+            # socket.
+            certificate_error = _wrong_certificate(error)
+            if certificate_error:
+                self._complain(f"refused a connection from client {peer}: {certificate_error}")
             _log.debug("cannot establish a connection with client %s: %s", peer, error)
             return
         await ended.wait()
@@ -140,7 +148,7 @@ class Door:
 
 
 def _wrong_certificate(error: OSError) -> str:
-    """What is wrong with a client's certificate, where that ended the handshake; else ''."""
+    """Describe the client certificate error that ended a TLS handshake. Return '' for other errors."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the client certificate was rejected: {error.verify_message}"
     missing = getattr(error, "reason", "") == "PEER_DID_NOT_RETURN_A_CERTIFICATE"
@@ -148,7 +156,10 @@ def _wrong_certificate(error: OSError) -> str:
 
 
 def tcp_peer(connection: socket.socket) -> Peer:
-    """The peer of a TCP connection. Keepalive detects one that vanished, also where nothing is sent to it."""
+    """Enable TCP keepalive on a connection, and return the client's address as a `Peer`.
+
+    Keepalive detects a lost client even while the server has no data to send.
+    """
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_IDLE)
     return Peer(address=str(connection.getpeername()[0]))

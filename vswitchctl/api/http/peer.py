@@ -1,4 +1,4 @@
-"""The peer of a connection: user id, address or host certificate, passed in the scope of each request."""
+"""The identity of a connection's client, which the server adds to each request's ASGI scope."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from dataclasses import dataclass
 
 
 def _nothing() -> None:
-    """There is no connection to end."""
+    """Do nothing. This is the default `abort` callback of a `Peer` that has no connection."""
 
 
 @dataclass(frozen=True, eq=False)
 class Peer:
-    """uid: of a process at the unix socket, which is permitted to use it. address: of a TCP peer.
+    """The client of an API connection.
 
-    host: name of another host, from its certificate.
-
-    abort: ends the connection at once, from the thread that serves it.
+    `uid` is the user ID of an authorized process on the Unix socket. `address` is the IP address of a TCP
+    client. If the client is another daemon, `host` is the host name in its certificate. `abort` closes the
+    connection immediately, and must be called from the thread that serves the connection.
     """
 
     uid: int | None = None

@@ -1,7 +1,7 @@
-"""HTTP/1.1 with a timeout for each step: a client that is slow, on purpose (slowloris) or not, is cut off.
+"""An HTTP/1.1 protocol with timeouts that disconnect slow clients, as in a slowloris attack.
 
-uvicorn closes a connection that is idle between requests, and waits without end for everything else: for a
-head or a body that comes a byte at a time, and for a reader that takes nothing.
+uvicorn itself only closes connections that are idle between requests. uvicorn would wait forever for headers
+or a body that arrive one byte at a time, and for a client that does not read its reply.
 """
 
 from __future__ import annotations
@@ -27,7 +27,11 @@ _log = logging.getLogger(__name__)
 
 
 class Step(Enum):
-    """What a connection waits for. WORK: the application, or the next request, which uvicorn bounds."""
+    """The phase of an HTTP connection, which determines the timeout that applies.
+
+    In the phase WORK, the connection waits for the application or for the next request. uvicorn limits the
+    wait for the next request.
+    """
 
     HEAD = auto()
     BODY = auto()
@@ -37,7 +41,10 @@ class Step(Enum):
 
 
 class BoundedProtocol(H11Protocol):
-    """HTTP of an accepted connection; `app_state` has its `Peer` under 'peer', the limits under 'limits'."""
+    """The HTTP protocol of one connection, with a timeout for each phase of a request.
+
+    `app_state` must contain the `Peer` under the key 'peer' and the `ApiLimits` under the key 'limits'.
+    """
 
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
@@ -50,9 +57,9 @@ class BoundedProtocol(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        seen: Peer = self.app_state["peer"]
+        peer: Peer = self.app_state["peer"]
         host = _host(transport.get_extra_info("peercert"))
-        self.app_state = {**self.app_state, "peer": Peer(seen.uid, seen.address, transport.abort, host)}
+        self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, transport.abort, host)}
         self._follow()
 
     def data_received(self, data: bytes) -> None:
@@ -90,7 +97,7 @@ class BoundedProtocol(H11Protocol):
         if self.on_end is not None:
             self.on_end()
 
-    # -- one timer, for the step that the connection is in ---------------------------------------------------
+    # The following methods manage a single timer, which limits the current phase of the connection.
 
     def _follow(self) -> None:
         step = self._where()
@@ -103,26 +110,29 @@ class BoundedProtocol(H11Protocol):
 
     def _where(self) -> Step:
         if self.transport.is_closing():
-            return Step.END  # what is still to be sent keeps it open
+            return Step.END  # A closing connection stays open until its buffered data has been sent.
         if self.flow.write_paused:
             return Step.READER
         if self.conn.their_state is h11.SEND_BODY:
             return Step.BODY
-        new = self.cycle is None or self.conn.trailing_data[0]
-        return Step.HEAD if new and self.conn.their_state is h11.IDLE else Step.WORK
+        is_new_request = self.cycle is None or self.conn.trailing_data[0]
+        return Step.HEAD if is_new_request and self.conn.their_state is h11.IDLE else Step.WORK
 
     def _allowed(self) -> float:
-        """Timeout of the step in seconds; that of a body grows with the bytes received."""
+        """Return the timeout of the connection's current phase in seconds.
+
+        The timeout for a request body grows with the number of bytes received.
+        """
         if self._step is Step.BODY:
             return self._limits.body + self._received / BODY_RATE
         return self._limits.head if self._step is Step.HEAD else self._limits.write
 
     def _look(self) -> None:
-        left = self._begun + self._allowed() - time.monotonic()
-        waits_for_us = self._step is Step.BODY and self.flow.read_paused
-        if left > 0 or waits_for_us:
-            again = left if left > 0 else self._limits.body
-            self._timer = self.loop.call_later(again, self._look)
+        remaining = self._begun + self._allowed() - time.monotonic()
+        reading_paused = self._step is Step.BODY and self.flow.read_paused
+        if remaining > 0 or reading_paused:
+            delay = remaining if remaining > 0 else self._limits.body
+            self._timer = self.loop.call_later(delay, self._look)
             return
         self._timer = None
         _log.info(
@@ -130,8 +140,8 @@ class BoundedProtocol(H11Protocol):
             self.app_state["peer"],
             self._step.name.lower(),
         )
-        answered = self.cycle is not None and self.cycle.response_started
-        if self._step is Step.BODY and not answered:
+        reply_started = self.cycle is not None and self.cycle.response_started
+        if self._step is Step.BODY and not reply_started:
             self._refuse(
                 HTTPStatus.REQUEST_TIMEOUT,
                 "the request body did not arrive in time",
@@ -141,7 +151,7 @@ class BoundedProtocol(H11Protocol):
             self.transport.abort()
 
     def _refuse(self, status: HTTPStatus, detail: str, remedy: str) -> None:
-        """Answer an incomplete request, and close the connection."""
+        """Send an error reply without waiting for the complete request, and close the connection."""
         self.transport.write(
             _answer(Problem(title=status.phrase, status=status, detail=detail, remedy=remedy))
         )
@@ -150,7 +160,7 @@ class BoundedProtocol(H11Protocol):
 
 
 def _host(certificate: dict[str, Any] | None) -> str:
-    """The common name of a client certificate, which TLS has verified. '' where none was asked for."""
+    """Return the common name in a verified client certificate, or '' if there is no certificate."""
     names = [value for names in (certificate or {}).get("subject", ()) for value in names]
     return next((value for name, value in names if name == "commonName"), "")
 
@@ -166,7 +176,10 @@ def _answer(problem: Problem) -> bytes:
 
 
 class PeerCheckedProtocol(BoundedProtocol):
-    """HTTP for root and the daemon's own user alone, whatever the unix socket's mode is."""
+    """An HTTP protocol for the Unix socket that admits only root and the daemon's own user.
+
+    The check does not depend on the permissions of the socket file.
+    """
 
     allowed: frozenset[int] = frozenset({0, os.geteuid()})
 

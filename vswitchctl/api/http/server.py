@@ -1,7 +1,7 @@
-"""The API server (uvicorn): a unix socket and TCP with TLS, in one event loop.
+"""The uvicorn server that serves the API on a Unix socket and over TCP, in one event loop.
 
-The unix socket has mode 0600 from its first moment, and is only for root and the daemon's own user. TCP is
-served only with TLS.
+The Unix socket is created with mode 0600, and admits only root and the daemon's own user. TCP connections
+always use TLS.
 """
 
 from __future__ import annotations
@@ -34,9 +34,10 @@ from vswitchctl.time_scale import scaled
 
 
 class CutShort:
-    """An ASGI application that answers a cancelled request with 503, so that its caller tries again.
+    """ASGI middleware that replies to a cancelled request with status 503, so the client retries.
 
-    uvicorn cancels what still runs some time after its shutdown began, and would answer 500.
+    During shutdown, uvicorn cancels the requests that outlast the grace period. Without this middleware,
+    uvicorn would reply with status 500.
     """
 
     def __init__(self, app: Any) -> None:
@@ -62,7 +63,10 @@ class CutShort:
 
 
 GRACE_SECONDS = int(scaled(2))
-"""How long open requests may run on after a stop; streams of operations would last for minutes."""
+"""The number of seconds that open requests may continue after the server begins to shut down.
+
+Without this limit, a progress stream could delay the shutdown for minutes.
+"""
 
 __all__ = ["ApiServer", "PeerCheckedProtocol", "Tcp", "bind_socket", "serve"]
 
@@ -70,7 +74,10 @@ TlsContext = Callable[[], ssl.SSLContext]
 
 
 class _Uvicorn(uvicorn.Server):
-    """uvicorn without its sockets: each `Door` accepts connections, with the protocol of its listener."""
+    """A uvicorn server that does not accept connections itself.
+
+    For each listening socket, a `Door` accepts the connections and applies the protocol of that socket.
+    """
 
     def __init__(self, config: uvicorn.Config, limits: ApiLimits, ready: Callable[[], None]) -> None:
         super().__init__(config)
@@ -81,16 +88,16 @@ class _Uvicorn(uvicorn.Server):
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         await super().startup(sockets=[])
-        self._doors = [Door(self._listener(*one), self._limits) for one in self.listeners]
-        for door in self._doors:
-            door.open()
+        self._doors = [Door(self._listener(*listener), self._limits) for listener in self.listeners]
+        for acceptor in self._doors:
+            acceptor.open()
         self._ready()
 
     def _listener(self, listening: socket.socket, tls: TlsContext | None) -> Listener:
-        kind = PeerCheckedProtocol if tls is None else BoundedProtocol
+        protocol_class = PeerCheckedProtocol if tls is None else BoundedProtocol
 
         def protocol(peer: Peer) -> BoundedProtocol:
-            return kind(
+            return protocol_class(
                 config=self.config,
                 server_state=self.server_state,
                 app_state={"peer": peer, "limits": self._limits},
@@ -99,28 +106,30 @@ class _Uvicorn(uvicorn.Server):
         return Listener(listening, protocol, unix_peer if tls is None else tcp_peer, tls)
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        for door in self._doors:
-            await door.close()
+        for acceptor in self._doors:
+            await acceptor.close()
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager
     def capture_signals(self) -> Generator[None, None, None]:
-        # The daemon handles signals: uvicorn would raise them again after its own end.
+        # The daemon handles signals itself, because uvicorn would raise each signal again after shutting
+        # down.
         yield
 
 
 @dataclass(frozen=True)
 class Tcp:
-    """TCP listeners of the API: 'ADDRESS:PORT's, with one certificate and its key."""
+    """The 'ADDRESS:PORT' strings of TCP listeners that share one TLS certificate and key."""
 
     addresses: Sequence[str]
     files: TlsFiles
 
 
 class ApiServer:
-    """The API on its sockets. `run()` blocks until `stop()`, which any thread or signal handler may call.
+    """Serves the API on the Unix socket and on the TCP listeners.
 
-    addresses: (address, port) of each TCP listener, as bound.
+    `run()` blocks until any thread or signal handler calls `stop()`. `addresses` holds the address and the
+    port to which each TCP listener is bound.
     """
 
     def __init__(
@@ -132,12 +141,15 @@ class ApiServer:
         tcp: Sequence[Tcp] = (),
         limits: ApiLimits | None = None,
     ) -> None:
-        """Bind at once, before anything else starts. Raises Conflict where an address is taken, UserError."""
+        """Bind all sockets immediately, so that errors appear before the server starts.
+
+        Raise Conflict if an address is in use, and UserError if a socket cannot be set up for another reason.
+        """
         self.path = socket_path
         self.ready = threading.Event()
         self._tell_ready = ready
         with ExitStack() as bound:
-            listeners = [listener for one in tcp for listener in _bind_tcp(one, bound)]
+            listeners = [listener for tcp_config in tcp for listener in _bind_tcp(tcp_config, bound)]
             self.addresses = [listening.getsockname()[:2] for listening, _ in listeners]
             self._socket = bind_socket(socket_path)
             bound.pop_all()
@@ -158,7 +170,7 @@ class ApiServer:
         self._server.listeners = [(self._socket, None), *listeners]
 
     def run(self) -> None:
-        """Serve until stop(); then remove the socket file."""
+        """Serve requests until `stop()` is called, and then remove the socket file."""
         try:
             self._server.run(sockets=[])
         finally:
@@ -170,13 +182,13 @@ class ApiServer:
             self._tell_ready()
 
     def stop(self) -> None:
-        """Shut down: the socket file is removed, open requests are still answered."""
+        """Begin the shutdown, and remove the socket file. Open requests still receive their replies."""
         self._server.should_exit = True
         if identity(self.path) == self._identity:
             self.path.unlink(missing_ok=True)
 
     def close(self) -> None:
-        """Close the listeners and remove the socket's file, where it is still this one."""
+        """Close the listeners, and remove the socket file unless another server has replaced the file."""
         for listening, _ in self._server.listeners:
             listening.close()
         with locked(self.path.parent):
@@ -199,18 +211,19 @@ def serve(
     tcp: Sequence[Tcp] = (),
     limits: ApiLimits | None = None,
 ) -> None:
-    """Serve until SIGTERM or SIGINT, from the main thread; returns normally. Raises Conflict, UserError.
+    """Serve the API until SIGTERM or SIGINT arrives, and then return.
 
-    ready: called once, when requests are answered.
+    Call this function from the main thread. `ready` is called once, when the server begins to accept
+    requests. Raise Conflict or UserError if a socket cannot be bound.
     """
     server = ApiServer(app, socket_path, ready=ready, tcp=tcp, limits=limits)
 
     def stop(_signal: int, _frame: FrameType | None) -> None:
         server.stop()
 
-    before = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGINT)}
+    previous_handlers = {number: signal.signal(number, stop) for number in (signal.SIGTERM, signal.SIGINT)}
     try:
         server.run()
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)

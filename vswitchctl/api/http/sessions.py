@@ -1,4 +1,4 @@
-"""Open calls by API token: the connection is cut when the token expires or is revoked."""
+"""Close the connections of running requests when their API token expires or is revoked."""
 
 from __future__ import annotations
 
@@ -13,7 +13,11 @@ from vswitchctl.pki.tokens import TokenService
 
 
 class Sessions:
-    """For the event loop's thread, but for `_changed`, which any thread calls."""
+    """Tracks the running requests of each API token.
+
+    Use this class only from the thread of the event loop. The exception is `_changed`, which any thread may
+    call.
+    """
 
     def __init__(self, tokens: TokenService) -> None:
         self._tokens = tokens
@@ -23,19 +27,19 @@ class Sessions:
 
     @contextmanager
     def entered(self, caller: Caller, peer: Peer) -> Iterator[None]:
-        """Register a call while it runs."""
+        """Track a running request, so that it is aborted if its token expires or is revoked."""
         if not caller.token:
             yield
             return
         peers = self._open.setdefault(caller.token, [])
         peers.append(peer)
-        left = None if caller.expires is None else max(0.0, caller.expires - time.time())
-        end = self._loop.call_later(left, peer.abort) if left is not None else None
+        remaining = None if caller.expires is None else max(0.0, caller.expires - time.time())
+        expiry_timer = self._loop.call_later(remaining, peer.abort) if remaining is not None else None
         try:
             yield
         finally:
-            if end is not None:
-                end.cancel()
+            if expiry_timer is not None:
+                expiry_timer.cancel()
             peers.remove(peer)
             if not peers:
                 self._open.pop(caller.token, None)

@@ -1,4 +1,4 @@
-"""TLS of the API's TCP listeners: certificate, key and client certificates (mTLS), and their addresses."""
+"""Bind the API's TCP listeners, and configure TLS with optional client certificates (mTLS)."""
 
 from __future__ import annotations
 
@@ -18,25 +18,38 @@ from vswitchctl.pki.reloading import OfFiles
 LOG = logging.getLogger(__name__)
 
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
-"""Of TLS 1.2, those with forward secrecy and an AEAD: RFC 9325 section 4.2. TLS 1.3 has no others."""
+"""The allowed TLS 1.2 ciphers, which all have forward secrecy and AEAD (RFC 9325 section 4.2).
+
+TLS 1.3 needs no such list, because all its ciphers have both properties.
+"""
 
 MAKE_ONE = (
     "to create a certificate and a key, run 'vswitchctl pki init' and then 'vswitchctl pki issue --here'"
 )
 
 PEER_PORT = 6644
-"""Default port of requests between daemons; beside OVSDB's 6640 and 6641 to 6643 of its usual databases."""
+"""The default TCP port for requests between daemons.
+
+The number follows port 6640 of OVSDB and the ports 6641 to 6643 of common OVSDB databases.
+"""
 
 FREEBIND = {
     socket.AF_INET: (socket.IPPROTO_IP, 15),
     socket.AF_INET6: (socket.IPPROTO_IPV6, 78),
 }
-"""Level and number of IP_FREEBIND, ip(7), and of IPV6_FREEBIND, linux/in6.h: Python 3.11 names neither."""
+"""The socket level and option number of IP_FREEBIND (ip(7)) and IPV6_FREEBIND (linux/in6.h).
+
+Python 3.11 has no constants for these options.
+"""
 
 
 @dataclass(frozen=True)
 class TlsFiles:
-    """setting: what needs them, for errors. clients: the CA of client certificates; None: none are needed."""
+    """The certificate and key files of a TLS listener.
+
+    `setting` is the name of the listener's setting, for use in error messages. `clients` is the CA
+    certificate that verifies clients, or None if clients need no certificate.
+    """
 
     setting: str
     certificate: Path
@@ -44,7 +57,10 @@ class TlsFiles:
     clients: Path | None = None
 
     def context(self) -> ssl.SSLContext:
-        """TLS 1.2 (RFC 9325 section 3.1.1) or later. Raises UserError where a file is missing or wrong."""
+        """Create a server SSL context that requires TLS 1.2 or later (RFC 9325 section 3.1.1).
+
+        Raise UserError if a certificate or key file is missing or invalid.
+        """
         if not self.certificate.is_file():
             raise UserError(
                 (
@@ -60,7 +76,8 @@ class TlsFiles:
         context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
         context.set_alpn_protocols(["http/1.1"])
         try:
-            # An encrypted key would make OpenSSL ask at a terminal that is not there.
+            # The empty password stops OpenSSL from prompting if the key is encrypted. The daemon has no
+            # terminal.
             context.load_cert_chain(self.certificate, self.key, password=lambda: b"")
         except (ssl.SSLError, OSError) as error:
             raise UserError(
@@ -82,15 +99,19 @@ class TlsFiles:
         context.verify_mode = ssl.CERT_REQUIRED
 
     def fresh(self) -> OfFiles[ssl.SSLContext]:
-        """The context of these files, reloaded when they change; open connections keep theirs."""
+        """Return a callable that provides the SSL context and reloads it when the TLS files change.
+
+        Open connections keep their original context.
+        """
         clients = () if self.clients is None else (self.clients,)
         return OfFiles(self.context, (self.certificate, self.key, *clients))
 
 
 class Telling:
-    """An SSL context for one connection that sends the alert of a failed handshake.
+    """An SSL context wrapper that sends the TLS alert to the client if the handshake fails.
 
-    asyncio closes the connection without sending OpenSSL's alert (RFC 8446 section 6.2).
+    asyncio alone would close the connection without sending OpenSSL's alert (RFC 8446 section 6.2). Each
+    instance serves one connection.
     """
 
     def __init__(self, context: ssl.SSLContext, connection: socket.socket) -> None:
@@ -98,9 +119,12 @@ class Telling:
         self._connection = connection
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **named: Any) -> ssl.SSLObject:
-        """As of ssl.SSLContext; the only method that asyncio uses."""
-        made = self._context.wrap_bio(incoming, outgoing, **named)
-        handshake = made.do_handshake
+        """Create an SSL object whose handshake sends the TLS alert on failure.
+
+        `wrap_bio` is the only method of `ssl.SSLContext` that asyncio calls.
+        """
+        ssl_object = self._context.wrap_bio(incoming, outgoing, **named)
+        handshake = ssl_object.do_handshake
 
         def telling() -> None:
             try:
@@ -111,14 +135,15 @@ class Telling:
                 self._connection.send(outgoing.read())
                 raise
 
-        made.do_handshake = telling  # type: ignore[method-assign]
-        return made
+        ssl_object.do_handshake = telling  # type: ignore[method-assign]
+        return ssl_object
 
 
 def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
-    """A listening socket at 'ADDRESS:PORT' or '[ADDRESS]:PORT'. Raises UserError, Conflict where taken.
+    """Return a socket that listens on 'ADDRESS:PORT' or '[ADDRESS]:PORT'.
 
-    The host may get the address later, as by DHCP; clients reach the socket from then on.
+    The host may get the address later, for example by DHCP. Clients can connect from then on. Raise Conflict
+    if the address is in use, and UserError for other failures.
     """
     family, address, port = parse_address(text, setting)
     listener = socket.socket(family, socket.SOCK_STREAM)
@@ -131,8 +156,8 @@ def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
         listener.setblocking(False)
     except OSError as error:
         listener.close()
-        kind = Conflict if error.errno == errno.EADDRINUSE else UserError
-        raise kind(
+        error_class = Conflict if error.errno == errno.EADDRINUSE else UserError
+        raise error_class(
             f"cannot listen on address {text} (setting {setting}): {error.strerror}", "choose another address"
         ) from error
     return listener
@@ -156,31 +181,35 @@ def _bind(listener: socket.socket, address: str, port: int, setting: str) -> Non
 
 
 def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.AddressFamily, str, int]:
-    """Raises UserError, also for a host name, which may have several addresses."""
+    """Parse 'ADDRESS:PORT' into the address family, the IP address and the port.
+
+    Raise UserError if the text is invalid. A host name is invalid, because it may have several addresses.
+    """
     address, colon, port = text.rpartition(":")
     try:
-        found = ip_address(address.removeprefix("[").removesuffix("]"))
+        ip = ip_address(address.removeprefix("[").removesuffix("]"))
         number = int(port)
-        if not colon or not 0 <= number <= 65535 or (found.version == 6) != address.startswith("["):
+        if not colon or not 0 <= number <= 65535 or (ip.version == 6) != address.startswith("["):
             raise ValueError
     except ValueError as error:
         raise UserError(
             f"the value '{text}' of the setting {setting} is not an IP address with a port",
             "use the form 192.0.2.1:8443 or [::]:8443",
         ) from error
-    return (socket.AF_INET6 if found.version == 6 else socket.AF_INET), str(found), number
+    return (socket.AF_INET6 if ip.version == 6 else socket.AF_INET), str(ip), number
 
 
 def peer_address(text: str) -> str:
-    """'ADDRESS:PORT' of peer_listen, which may be the address alone. Raises UserError.
+    """Return the setting `peer_listen` as 'ADDRESS:PORT', adding the default port if necessary.
 
-    It is published to other hosts, which have to reach this one by it.
+    Other hosts connect to this address. Raise UserError if the value is invalid, is a wildcard address or has
+    port 0.
     """
     try:
-        alone = ip_address(text.removeprefix("[").removesuffix("]"))
-        text = f"[{alone}]:{PEER_PORT}" if alone.version == 6 else f"{alone}:{PEER_PORT}"
+        ip = ip_address(text.removeprefix("[").removesuffix("]"))
+        text = f"[{ip}]:{PEER_PORT}" if ip.version == 6 else f"{ip}:{PEER_PORT}"
     except ValueError:
-        pass  # then it has a port
+        pass  # The text is not a bare IP address, so it must already include a port.
     _, address, port = parse_address(text, "peer_listen")
     if ip_address(address).is_unspecified or port == 0:
         raise UserError(

@@ -1,4 +1,4 @@
-"""The API's unix socket: one daemon in a directory, and the user at the other end of a connection."""
+"""Create the API's Unix socket, and identify the user of each process that connects to it."""
 
 from __future__ import annotations
 
@@ -17,15 +17,16 @@ from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import SOCKET_PATH_MAX, answers
 
 UCRED = struct.Struct("=iII")
-"""struct ucred of unix(7): pid, uid, gid."""
+"""The layout of `struct ucred`, which holds a process ID, user ID and group ID. See unix(7)."""
 
 BACKLOG = 128
 
 
 def bind_socket(path: Path) -> socket.socket:
-    """A listening unix socket of mode 0600. A stale socket file is replaced.
+    """Return a listening Unix socket with mode 0600, replacing a stale socket file if necessary.
 
-    Raises Conflict where a daemon answers there or the path is no socket, UserError where bind() fails.
+    Raise Conflict if another daemon listens on the path or if the file is not a socket. Raise UserError if
+    bind() fails.
     """
     if len(os.fsencode(path)) > SOCKET_PATH_MAX:
         raise UserError(
@@ -45,7 +46,11 @@ def bind_socket(path: Path) -> socket.socket:
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Held from the probe to listen(), so that of two daemons started at once the second finds the first."""
+    """Lock the directory of the API socket exclusively.
+
+    A daemon holds the lock from the check for an existing socket until listen(). If two daemons start at the
+    same time, the second daemon therefore detects the first.
+    """
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX)
@@ -75,7 +80,8 @@ def _remove_stale(path: Path) -> None:
 def _listen(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        # On Linux the file gets the descriptor's mode. umask(2) would change other threads' files too.
+        # On Linux, bind() creates the socket file with the mode of the descriptor. Using umask(2) instead
+        # would also affect the files that other threads create.
         os.fchmod(listener.fileno(), 0o600)
         listener.bind(str(path))
         listener.listen(BACKLOG)
@@ -87,19 +93,22 @@ def _listen(path: Path) -> socket.socket:
 
 
 def peer_uid(connection: Any) -> int:
-    """The user id of the process at the other end (SO_PEERCRED, unix(7))."""
+    """Return the user ID of the process that connected to the socket. See SO_PEERCRED in unix(7)."""
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     uid: int = UCRED.unpack(credentials)[1]
     return uid
 
 
 def unix_peer(connection: socket.socket) -> Peer:
-    """The peer of a unix socket connection."""
+    """Return a `Peer` with the user ID of the client of a Unix socket connection."""
     return Peer(uid=peer_uid(connection))
 
 
 def identity(path: Path) -> tuple[int, int] | None:
-    """What tells a socket's file from a later one of its name; None where there is none."""
+    """Return the device and inode numbers of a file, or None if the file does not exist.
+
+    The numbers distinguish a socket file from a later file with the same path.
+    """
     try:
         status = path.lstat()
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""ACL rules with their hit counters, and the ACL log."""
+"""API routes that list ACL rules with their hit counters, and read the ACL log."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from vswitchctl.api.roles import access
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 LONGEST_WAIT = 5.0
-"""Timeout of long polling in seconds. Also how long a waiting thread outlives its caller."""
+"""The maximum number of seconds that a long-polling request waits for a new ACL log line.
+
+This value also limits how long a thread keeps waiting after its client has disconnected.
+"""
 
 After = Annotated[
     int,

@@ -1,4 +1,4 @@
-"""Conntrack entries of interfaces with ACLs: list, transfer to another host, flush."""
+"""API routes that list, export and flush the conntrack entries of interfaces that have ACLs."""
 
 from __future__ import annotations
 

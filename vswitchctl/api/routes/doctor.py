@@ -1,4 +1,4 @@
-"""Diagnostics of a host: faults that would keep its networks from working."""
+"""The API route that diagnoses faults that would stop a host's networks from working."""
 
 from __future__ import annotations
 
@@ -20,17 +20,18 @@ router = noun_router("doctor", "/doctor")
 
 
 def _compared(request: Request, host: HostDep) -> tuple[FindingView, ...]:
-    """Faults that show where this host is compared with the others."""
-    peers, asked = peers_of(request), time.time()
+    """Compare this host with the other hosts, and return the problems that the comparison reveals."""
+    peers, requested_at = peers_of(request), time.time()
     if is_of_one(request):
         return ()
     try:
-        known = peers.known()
-        replies = peers.ask_all(Question(f"{PREFIX}/hosts"), known.keys() - {peers.host})
-    except VswitchctlError:  # the database was never seen, which is a finding already
+        stored_hosts = peers.known()
+        replies = peers.ask_all(Question(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
+    except VswitchctlError:
+        # The intent database has never been read. Another check already reports that problem.
         return ()
-    views = (*own_views(host, known), *read_others(known, replies))
-    return tuple(hosts.findings(views, asked, time.time()))
+    views = (*own_views(host, stored_hosts), *read_others(stored_hosts, replies))
+    return tuple(hosts.findings(views, requested_at, time.time()))
 
 
 @router.get("")

@@ -1,4 +1,4 @@
-"""Event stream: the backlog of the journal, and server-sent events (SSE) as they happen."""
+"""API routes that return stored events and stream new events as server-sent events (SSE)."""
 
 from __future__ import annotations
 
@@ -20,10 +20,16 @@ from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, Even
 from vswitchctl.topology.nearest import one_of
 
 HEARTBEAT = 15.0
-"""Seconds of silence after which a comment is sent, so that either side notices a lost peer."""
+"""The number of idle seconds after which the event stream sends an SSE comment as a heartbeat.
+
+The heartbeat lets the client and the server detect a lost connection.
+"""
 
 FOLLOWERS = 1000
-"""Maximum number of subscribers. Each is a task with a number and, while it sends, a batch of events."""
+"""The maximum number of clients that may follow the event stream at the same time.
+
+Each client needs one task, which holds a sequence number and at most one batch of events.
+"""
 
 LATEST_MAX, SECONDS_MAX = 1000, 366 * 86400
 
@@ -44,9 +50,9 @@ async def _kinds(
     ] = None,
 ) -> frozenset[str]:
     kinds = frozenset(word.strip() for text in kind or () for word in text.split(",") if word.strip())
-    known = sorted({*SUBJECTS, *(one.value for one in EventKind)})
-    for name in kinds - set(known):
-        raise UserError(f"unknown event kind '{name}'", one_of(name, known, "the event kinds are:"))
+    valid_kinds = sorted({*SUBJECTS, *(event_kind.value for event_kind in EventKind)})
+    for name in kinds - set(valid_kinds):
+        raise UserError(f"unknown event kind '{name}'", one_of(name, valid_kinds, "the event kinds are:"))
     return kinds
 
 
@@ -85,12 +91,12 @@ async def _start(
         ),
     ] = None,
 ) -> int:
-    """The event number to resume after: `after`, or that of Last-Event-ID."""
+    """Return the sequence number after which the stream resumes, from `after` or Last-Event-ID."""
     if after is not None or last_event_id is None:
         return after or 0
-    life, _, number = last_event_id.partition("-")
-    # Numbers of a daemon that has ended mean nothing in this one: the whole backlog follows.
-    return int(number) if life == host.acl_log.journal.life and number.isdecimal() else 0
+    journal_id, _, number = last_event_id.partition("-")
+    # An event ID from before a daemon restart is invalid. In that case, send all stored events.
+    return int(number) if journal_id == host.acl_log.journal.life and number.isdecimal() else 0
 
 
 @router.get("/events:latest")
@@ -116,8 +122,8 @@ def latest_events(
     To follow the events of one host, use `GET /events`.
     """
     since = None if seconds is None else datetime.now(UTC) - timedelta(seconds=seconds)
-    found = host.acl_log.journal.latest(latest, EventFilter(kinds), since)
-    return tuple(HostEventView.model_construct(**dict(event)) for event in found)
+    recent_events = host.acl_log.journal.latest(latest, EventFilter(kinds), since)
+    return tuple(HostEventView.model_construct(**dict(event)) for event in recent_events)
 
 
 @router.get(
@@ -143,7 +149,7 @@ async def events(
     host: HostDep,
     chosen: Annotated[EventFilter, Depends(_filter)],
     start: Annotated[int, Depends(_start)],
-    format: Annotated[  # the word that callers use
+    format: Annotated[  # The name `format` shadows a builtin, but clients use it as the query parameter.
         Format,
         Query(
             description=(
@@ -170,10 +176,10 @@ async def events(
         return StreamingResponse(
             stream, media_type="text/event-stream", headers={"Cache-Control": "no-store"}
         )
-    kept = (event.line for batch in _kept(journal, chosen, start) for event in batch.events)
+    lines = (event.line for batch in _kept(journal, chosen, start) for event in batch.events)
     if format == "json":
-        return StreamingResponse(array(kept), media_type="application/json")
-    return StreamingResponse((f"{line}\n" for line in kept), media_type="application/x-ndjson")
+        return StreamingResponse(array(lines), media_type="application/json")
+    return StreamingResponse((f"{line}\n" for line in lines), media_type="application/x-ndjson")
 
 
 def _kept(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBatch]:
@@ -185,7 +191,10 @@ def _kept(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBa
 
 
 class _Bell:
-    """Wakes all subscribers of one event loop, once for a burst of events: no thread waits for them."""
+    """Wakes all event streams in one event loop when the journal receives new events.
+
+    A burst of events causes only one wake-up, and no thread has to wait for events.
+    """
 
     def __init__(self, journal: Journal) -> None:
         self._loop = asyncio.get_running_loop()
@@ -195,17 +204,21 @@ class _Bell:
 
     @property
     def next(self) -> asyncio.Event:
-        """Set after the next event. Take it before reading the journal, so that no event is missed."""
+        """Return an `asyncio.Event` that is set when the journal receives its next entry.
+
+        Read this property before reading the journal, so that no entry is missed.
+        """
         return self._next
 
     def end(self) -> None:
         self._end()
 
     def _wake(self) -> None:
-        """From any thread."""
+        """Schedule a wake-up of the event streams. Any thread may call this method."""
         if not self._rung:
             self._rung = True
-            with contextlib.suppress(RuntimeError):  # the loop is closed, and has no subscribers
+            # RuntimeError means that the event loop is closed, so there are no streams to wake.
+            with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._ring)
 
     def _ring(self) -> None:
@@ -215,7 +228,10 @@ class _Bell:
 
 
 class Bells:
-    """One bell for all subscribers of a journal, there while it has any. For one event loop."""
+    """Shares one journal subscription among all event streams of one event loop.
+
+    The subscription exists only while at least one stream is open.
+    """
 
     def __init__(self) -> None:
         self._bell: _Bell | None = None
@@ -239,19 +255,20 @@ class Bells:
 
 
 async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bells) -> AsyncIterator[str]:
-    """Server-sent events (html.spec.whatwg.org, section 9.2), until the caller disconnects.
+    """Yield server-sent events (html.spec.whatwg.org, section 9.2) until the client disconnects.
 
-    Back-pressure: a batch is read once the caller has taken the one before, so a slow caller holds one batch.
+    The next batch is read only after the previous batch has been sent, so a slow client holds at most one
+    batch in memory.
     """
-    with bells.bell(journal) as bell:
+    with bells.bell(journal) as notifier:
         yield ": the stream begins with the stored events\n\n"
         batch = EventBatch((), start)
         while True:
-            coming = bell.next
+            wakeup = notifier.next
             batch = journal.after(batch.last, chosen, reported=batch.told)
             if batch.events:
                 yield "".join(_message(journal, event) for event in batch.events)
-            elif not batch.more and not await _within(coming, HEARTBEAT):
+            elif not batch.more and not await _within(wakeup, HEARTBEAT):
                 yield ": alive\n\n"
 
 

@@ -1,4 +1,4 @@
-"""OpenFlow flows: filter, sort, paginate; streamed as JSON, NDJSON or lines of ovs-ofctl."""
+"""The API route that lists OpenFlow flows as JSON, as NDJSON or in the format of ovs-ofctl."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ router = noun_router("flows", "/flows")
 WINDOW_MAX = 60.0
 
 MOST = 2**31
-"""Flows: more than a switch has."""
+"""The maximum value of the `limit` parameter. No switch has this many flows."""
 
 Format = Literal["json", "ndjson", "ofctl"]
 
@@ -39,7 +39,7 @@ MEDIA_TYPES: dict[Format, str] = {
 
 
 Asked = tuple[FlowQuery, FlowSort | None, Cursor | None]
-"""With the order that was asked for, and the cursor."""
+"""The parsed parameters of a flow request: the query, the requested sort order and the cursor."""
 
 
 async def _query(
@@ -165,11 +165,11 @@ async def _query(
         ),
     ] = None,
 ) -> Asked:
-    chosen = FlowQuery(
+    query = FlowQuery(
         bridge, table, topology, tenant, network, port, entity, acl, rule, cookie,
         tuple(match or ()), packet, source, sort or "table", limit, window,
     )  # fmt: skip
-    return chosen, sort, None if cursor is None else place_of(cursor, sort)
+    return query, sort, None if cursor is None else place_of(cursor, sort)
 
 
 @router.get(
@@ -203,7 +203,7 @@ async def flows(
             )
         ),
     ] = None,
-    format: Annotated[  # the word that callers use
+    format: Annotated[  # The name `format` shadows a builtin, but clients use it as the query parameter.
         Format | None,
         Query(
             description=(
@@ -224,10 +224,10 @@ async def flows(
     own = (tenant or host.flows).flows
 
     def answer() -> Response:
-        found = flows_of_hosts(request, own, query, after)
-        headers = {"Vary": "Accept", **unreachable(found.missing, request)}
-        headers |= {} if found.cursor is None else next_link(request, found.cursor)
-        lines = map(ofctl_line, found.views) if format == "ofctl" else _documents(found.views, chosen)
+        result = flows_of_hosts(request, own, query, after)
+        headers = {"Vary": "Accept", **unreachable(result.missing, request)}
+        headers |= {} if result.cursor is None else next_link(request, result.cursor)
+        lines = map(ofctl_line, result.views) if format == "ofctl" else _documents(result.views, chosen)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)
 
@@ -235,7 +235,10 @@ async def flows(
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
-    """A stream only for more than one chunk: it takes a thread for each, and a compressor of 260 kB."""
+    """Return a plain response for a single chunk, and a streaming response for several chunks.
+
+    Streaming is more expensive, because it needs a thread for each chunk and a compressor of 260 kB.
+    """
     first = list(islice(parts, 2))
     if len(first) < 2:
         return Response("".join(first), media_type=media_type, headers=headers)
@@ -243,13 +246,13 @@ def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str])
 
 
 def _chosen(fields: str) -> set[str]:
-    known = list(FlowView.model_fields)
+    valid_fields = list(FlowView.model_fields)
     wanted = [name.strip() for name in fields.split(",") if name.strip()]
     for name in wanted:
-        if name not in known:
+        if name not in valid_fields:
             raise UserError(
                 f"flows do not have a field named '{name}'",
-                one_of(name, known, "the fields are:") or ", ".join(known),
+                one_of(name, valid_fields, "the fields are:") or ", ".join(valid_fields),
             )
     return set(wanted)
 
@@ -259,7 +262,10 @@ def _documents(views: Iterable[FlowView], chosen: set[str] | None) -> Iterator[s
 
 
 def ofctl_line(view: FlowView) -> str:
-    """A line of `ovs-ofctl dump-flows`; `ovs-ofctl add-flows` reads it, and ignores the counters."""
+    """Format a flow as a line of `ovs-ofctl dump-flows` output.
+
+    `ovs-ofctl add-flows` accepts such a line and ignores its counters.
+    """
     timeouts = "".join(
         f" {name}={seconds},"
         for name, seconds in (("idle_timeout", view.idle_timeout), ("hard_timeout", view.hard_timeout))

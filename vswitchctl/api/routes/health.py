@@ -1,4 +1,4 @@
-"""The health of the network's parts, and the status of the whole site."""
+"""API routes for the health of each network component and the overall status of all hosts."""
 
 from __future__ import annotations
 
@@ -64,28 +64,33 @@ async def status(request: Request, host: HostDep, waiting: WaitingDep) -> Status
 
 
 def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
-    known: Mapping[str, StoredHost] = {}
+    stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}
-    with suppress(Unreachable):  # Doctor reports it if the database was never read.
-        known, intent = peers.known(), host.store.read()
-    others = known.keys() - {host.name} if all_hosts else set()
-    health_replies, part_replies = _ask(peers, others, "/health"), _ask(peers, others, "/topologies:parts")
+    # If the intent database has never been read, the `doctor` checks below report the problem.
+    with suppress(Unreachable):
+        stored_hosts, intent = peers.known(), host.store.read()
+    peer_names = stored_hosts.keys() - {host.name} if all_hosts else set()
+    health_replies, part_replies = (
+        _ask(peers, peer_names, "/health"),
+        _ask(peers, peer_names, "/topologies:parts"),
+    )
     health = [*host.health.views(), *_health_of_others(health_replies)]
     if all_hosts:
         named_hosts = {name for stored in intent.values() for name in stored.hosts}
-        health += map(missing_host, sorted(named_hosts - known.keys() - {host.name}))
+        health += map(missing_host, sorted(named_hosts - stored_hosts.keys() - {host.name}))
     else:
         intent = {name: stored for name, stored in intent.items() if stored.concerns(host.name)}
 
-    # On a host that is down, or whose switch is down, doctor would only confirm that after long timeouts.
+    # Skip the `doctor` checks on hosts that are down or whose switch is down. The checks would only confirm
+    # the outage after long timeouts.
     stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
-    findings = _diagnose(host, peers, known, {host.name, *others} - stopped)
+    findings = _diagnose(host, peers, stored_hosts, {host.name, *peer_names} - stopped)
     parts = [*host.inventory.parts(), *_results(part_replies, PartView)] if intent else []
     reported = {(part.topology, part.host) for part in parts}
     silent_topologies = {
         name
         for name, stored in intent.items()
-        if all_hosts and any((name, other) not in reported for other in stored.hosts - {host.name})
+        if all_hosts and any((name, peer) not in reported for peer in stored.hosts - {host.name})
     }
     return site_status(health, intent, parts, findings, silent_topologies)
 
@@ -101,31 +106,31 @@ def _health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthVi
 def _diagnose(
     host: Host, peers: Peers, known: Mapping[str, StoredHost], hosts: set[str]
 ) -> list[FindingView]:
-    """Run doctor on these hosts, and compare their databases and clocks."""
-    others = hosts - {host.name}
+    """Run the `doctor` checks on the given hosts, and compare the hosts' databases and clocks."""
+    peer_names = hosts - {host.name}
     asked_at = time.time()
     doctor_replies, host_replies = (
-        _ask(peers, others, "/doctor", DOCTOR_TIMEOUT),
-        _ask(peers, others, "/hosts"),
+        _ask(peers, peer_names, "/doctor", DOCTOR_TIMEOUT),
+        _ask(peers, peer_names, "/hosts"),
     )
     findings: list[FindingView] = []
     if host.name in hosts:
         findings += located(host.doctor(), host.name)
-    if others:
+    if peer_names:
         views = [*(own_views(host, known) if host.name in hosts else ()), *read_others(known, host_replies)]
         findings += host_checks.findings(views, asked_at, time.time())
-    for other, reply in doctor_replies.items():
+    for peer, reply in doctor_replies.items():
         try:
             findings += parsed(reply, FindingView)
         except VswitchctlError as error:
             findings.append(
                 FindingView(
-                    host=other,
+                    host=peer,
                     area="daemon",
                     check="doctor",
                     level="error",
-                    found=f"the checks of host {other} did not finish: {error.message}",
-                    remedy=f"Run this command on host {other}: vswitchctl doctor",
+                    found=f"the checks of host {peer} did not finish: {error.message}",
+                    remedy=f"Run this command on host {peer}: vswitchctl doctor",
                 )
             )
     return findings
@@ -138,7 +143,7 @@ def _ask(
 
 
 def _results(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
-    """Return the views of the hosts that reply. The health already reports the other hosts."""
+    """Yield the items in the hosts' replies. Skip failed hosts, which the health check reports."""
     for reply in replies.values():
         with suppress(VswitchctlError):
             yield from parsed(reply, view)

@@ -1,4 +1,4 @@
-"""History of topologies: generations, their documents, and rollback."""
+"""API routes that list and read the earlier generations of a topology, and roll it back."""
 
 from __future__ import annotations
 

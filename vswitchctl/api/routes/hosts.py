@@ -1,4 +1,4 @@
-"""Hosts of the intent database: list all with their state, and remove one that is gone."""
+"""API routes that list the hosts with their state, and remove a permanently lost host."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _others(request: Request, known: Annotated[Known, Depends(_known)]) -> tuple
 
 
 def read_others(known: Known, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
-    """Views of other hosts; of those that do not answer, the last known state."""
+    """Return the state that each other host reports, or its last known state if it does not reply."""
     parts = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
     return tuple(
         view
@@ -50,12 +50,12 @@ def read_others(known: Known, replies: Mapping[str, Future[Reply]]) -> tuple[Hos
 
 
 def _awaited(host: Host, known: Set[str]) -> Iterator[HostView]:
-    """Hosts that topologies name, and that never connected to the intent database."""
-    named: dict[str, list[str]] = {}
+    """Yield the hosts that a topology uses but that have never connected to the intent database."""
+    topologies_by_host: dict[str, list[str]] = {}
     for view in host.inventory.topologies():
         for name in host.inventory.stored(view.name).hosts - known:
-            named.setdefault(name, []).append(view.name)
-    for name, topologies in sorted(named.items()):
+            topologies_by_host.setdefault(name, []).append(view.name)
+    for name, topologies in sorted(topologies_by_host.items()):
         yield HostView(
             name=name, status=Status.PENDING, reachable=False, topologies=len(topologies),
             reason=(
@@ -67,7 +67,7 @@ f"{config_file.FILE}, then run: vswitchctl restart"
 
 
 def _silent(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
-    """The last known state of a host that does not answer."""
+    """Yield the last known state of a host that does not reply."""
     yield HostView(
         name=host.name, status=Status.STALE, reason=str(error), reachable=False, address=host.address,
         version=host.version, applied=dict(host.applied), topologies=len(host.applied),
@@ -75,7 +75,7 @@ def _silent(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
 
 
 def own_views(host: Host, known: Known) -> list[HostView]:
-    """This host's own view, with its address and database."""
+    """Return the state of the local host, including its address, database ID and current time."""
     now = time.time()
     return [
         view.model_copy(update={"address": row.address, "database": row.database, "time": now})
@@ -86,18 +86,21 @@ def own_views(host: Host, known: Known) -> list[HostView]:
 
 
 def _compared(views: tuple[HostView, ...]) -> Iterator[HostView]:
-    """Mark hosts as failed that follow different databases (split brain), whatever each reports."""
-    found = followers({view.name: (view.database, view.address) for view in views})
+    """Mark hosts as failed if they use different intent databases (split brain).
+
+    This failure overrides the status that each host reports for itself.
+    """
+    hosts_by_database = followers({view.name: (view.database, view.address) for view in views})
     for view in views:
-        others = [host for hosts in found.values() if view.name not in hosts for host in hosts]
-        if len(found) < 2 or not any(view.name in hosts for hosts in found.values()):
+        others = [host for hosts in hosts_by_database.values() if view.name not in hosts for host in hosts]
+        if len(hosts_by_database) < 2 or not any(view.name in hosts for hosts in hosts_by_database.values()):
             yield view
         else:
-            why = (
+            split_reason = (
                 f"this host does not use the same intent database as the other hosts ({', '.join(others)}); "
                 "run 'vswitchctl doctor' for instructions"
             )
-            reason = f"{view.reason}; {why}" if view.reason else why
+            reason = f"{view.reason}; {split_reason}" if view.reason else split_reason
             yield view.model_copy(update={"status": Status.FAILED, "reason": reason})
 
 

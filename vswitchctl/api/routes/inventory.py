@@ -1,4 +1,4 @@
-"""Lists of what there is and what topologies declare; single declared objects as a topology file has them."""
+"""API routes that list bridges, ports, networks and other objects, and read single objects."""
 
 from __future__ import annotations
 
@@ -72,7 +72,8 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 @access(tenants=True)
 def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    if scope:  # A parameter named `tenant` would replace the list filter of that name.
+    # The parameter is named `scope` because the name `tenant` would replace the automatic `?tenant=` filter.
+    if scope:
         return scope.routers(everywhere=everywhere)
     return host.inventory.list_with_status(router_views, everywhere=everywhere)
 
@@ -151,11 +152,11 @@ ENTRIES: Final[dict[str, tuple[str, Any]]] = {
     "acls": ("ACL", tuple[Rule, ...]),
     "routers": ("router", Router),
 }
-"""Section of a topology -> what an entry of it is called, and its model."""
+"""For each section of a topology, the display name and the model of an object in that section."""
 
 
 def _add_route(section: str, noun: str, model: Any) -> None:
-    """The route by which an entry of a section is read, without its default values."""
+    """Register a GET route that returns one object of a topology section, without default values."""
     text = TypeAdapter(model).dump_json
 
     @access(tenants=True)

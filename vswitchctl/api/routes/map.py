@@ -1,4 +1,4 @@
-"""The network map: what a picture of all topologies takes, in one call."""
+"""The API route that returns all the data needed to draw a map of all topologies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Prometheus metrics, and top talkers: the busiest ports, rules, tenants or bridges."""
+"""API routes for Prometheus metrics and for the busiest ports, rules, tenants or bridges."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS
 from vswitchctl.model.views.top import TopBy, TopView
 
 LONGEST_WINDOW = 60.0
-"""Maximum seconds to measure rates over."""
+"""The maximum duration of a traffic measurement in seconds."""
 
 router = noun_router("metrics")
-"""Routes below the API's prefix."""
+"""The router for the metrics routes under `/api/v1`."""
 
 scrape = noun_router("metrics", below="")
-"""/metrics, the default path of Prometheus."""
+"""The router for `/metrics`, which is the path that Prometheus scrapes by default."""
 
 
 class ApiMetrics:
-    """Metrics of the daemon and of the API, in a registry of their own."""
+    """A dedicated Prometheus registry with the metrics of the daemon and of the API."""
 
     def __init__(self, host: Host) -> None:
         self.registry = CollectorRegistry()
@@ -34,7 +34,7 @@ class ApiMetrics:
         self.registry.register(_OfService(host))
 
     def encoded(self, accept: str) -> tuple[bytes, str]:
-        """A scrape in the form that the caller takes, and its media type."""
+        """Return the metrics in the format that the Accept header requests, and their media type."""
         encoder, media_type = choose_encoder(accept)
         return encoder(self.registry), media_type
 
@@ -44,7 +44,7 @@ class _OfService:
         self._host = host
 
     def describe(self) -> list[Metric]:
-        """Nothing, so that registering reads no switch."""
+        """Return no metrics, so that registering this collector does not query the switch."""
         return []
 
     def collect(self) -> list[Metric]:
@@ -52,7 +52,10 @@ class _OfService:
 
 
 class CountRequests:
-    """ASGI middleware: counts answers by the template of their address, so that labels are bounded."""
+    """ASGI middleware that counts requests by method, route and status.
+
+    The route label is the path template instead of the actual path, so the number of label values is bounded.
+    """
 
     def __init__(self, app: ASGIApp, requests: Counter) -> None:
         self._app = app
@@ -73,7 +76,7 @@ class CountRequests:
 
 
 def _template(scope: Scope) -> str:
-    """The route's path template, '' where no route matched."""
+    """Return the path template of the request's route, or '' if no route matched."""
     return getattr(scope.get("route"), "path", "")
 
 
@@ -92,8 +95,8 @@ async def metrics(request: Request, waiting: WaitingDep, accept: Annotated[str, 
     The daemon reads the counters of each bridge once per request, and reuses counters that are less than one
     second old.
     """
-    gathered: ApiMetrics = request.app.state.metrics
-    text, media_type = await in_thread(waiting, lambda: gathered.encoded(accept))
+    api_metrics: ApiMetrics = request.app.state.metrics
+    text, media_type = await in_thread(waiting, lambda: api_metrics.encoded(accept))
     return Response(text, media_type=media_type)
 
 

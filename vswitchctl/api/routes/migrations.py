@@ -1,4 +1,4 @@
-"""History of VM migrations: source and destination host, time of each step, transferred connections."""
+"""API routes for the history of VM migrations, with their timing and transferred connections."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def migrations(
     The list includes migrations that were started with other tools, such as virsh.
     """
     views = host.store.migrations()
-    return tuple(one for one in views if domain in (None, one.domain) and outcome in (None, one.outcome))
+    return tuple(view for view in views if domain in (None, view.domain) and outcome in (None, view.outcome))
 
 
 @router.get("/{migration}", operation_id="get_migration")
@@ -35,9 +35,9 @@ def migrations(
 def migration(migration: str, host: HostDep, tenant: TenantDep) -> MigrationView:
     """Return the migration that has this ID."""
     views = host.store.migrations()
-    found = next((one for one in (tenant.views(views) if tenant else views) if one.id == migration), None)
-    if found is None:
+    match = next((view for view in (tenant.views(views) if tenant else views) if view.id == migration), None)
+    if match is None:
         raise NotFound(
             f"migration '{migration}' does not exist", "to list the migrations, run: vswitchctl migrations"
         )
-    return found
+    return match

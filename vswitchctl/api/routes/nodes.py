@@ -1,6 +1,7 @@
-"""Read, add, change and remove one node with interfaces of a running topology, and its links.
+"""API routes that read, add, change or remove one namespace or VM of a running topology.
 
-Only the node is checked against the topology and stored, and only its own flows and devices are sent.
+A change includes the links of the node. The daemon validates and stores only that node, and updates only the
+flows and devices of that node.
 """
 
 from __future__ import annotations
@@ -41,14 +42,18 @@ def node(
     assigned for `ip: auto`.
     """
     stored = inventory.stored(topology)
-    found = node_document(stored.topology, name)
-    if found is None:
-        known = [one for one, there in stored.topology.nodes.items() if isinstance(there, EndpointNode)]
+    document = node_document(stored.topology, name)
+    if document is None:
+        node_names = [
+            node_name
+            for node_name, candidate in stored.topology.nodes.items()
+            if isinstance(candidate, EndpointNode)
+        ]
         raise NotFound(
             f"topology '{topology}' has no namespace or VM named '{name}'",
-            one_of(name, known, "the namespaces and VMs are:"),
+            one_of(name, node_names, "the namespaces and VMs are:"),
         )
-    return represented(request, stored.generation, to_json(found.file_form()).decode())
+    return represented(request, stored.generation, to_json(document.file_form()).decode())
 
 
 @router.put("/{name}", **ACCEPTED)
@@ -97,5 +102,5 @@ def plan_delete(request: Request, topology: str, name: str, host: HostDep) -> Pl
 
 def _plan(request: Request, host: Host, topology: str, name: str, document: NodeDocument | None) -> PlanView:
     stored = host.inventory.stored(topology)
-    whole = planned_document(stored, name, document)
-    return planned(request, stored.hosts, own=partial(host.planner.plan, whole), body=document)
+    topology_document = planned_document(stored, name, document)
+    return planned(request, stored.hosts, own=partial(host.planner.plan, topology_document), body=document)

@@ -1,4 +1,4 @@
-"""Operations: progress of an apply or a destroy, as a document or as a stream of documents."""
+"""API routes that return or stream the progress of an operation, such as an apply or a destroy."""
 
 from __future__ import annotations
 
@@ -21,12 +21,14 @@ from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import Everywhere
 
 HEARTBEAT = 5.0
-"""Seconds after which an unchanged operation is sent again, so that either side notices a lost peer.
+"""The number of seconds after which a progress stream repeats an unchanged operation.
 
-Also how long a waiting thread outlives its caller."""
+The repetition lets the client and the server detect a lost connection. This value also limits how long a
+thread keeps waiting after its client has disconnected.
+"""
 
 AS_IT_COMES = {"Content-Encoding": "identity"}
-"""Headers of a stream without compression, which would hold events back."""
+"""The reply headers that disable compression of a stream. Compression would delay the events."""
 
 EventsWait = Annotated[
     float | None,
@@ -78,15 +80,15 @@ async def _lines(
     deadline = math.inf if wait is None else time.monotonic() + wait
     view = first
     yield view.model_dump_json() + "\n"
-    while view.state is OperationState.RUNNING and (left := deadline - time.monotonic()) > 0:
-        view = await _next(host, waiting, view, left)
+    while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+        view = await _next(host, waiting, view, remaining)
         yield view.model_dump_json() + "\n"
 
 
 async def wait_for_end(
     host: Host, waiting: CapacityLimiter, operation: OperationView, seconds: float
 ) -> OperationView:
-    """The operation when it ended, or as it stands after `seconds`."""
+    """Wait at most `seconds` for an operation to end, and return the state of the operation."""
     if (
         operation.state is OperationState.RUNNING
         and seconds > 0
@@ -95,17 +97,20 @@ async def wait_for_end(
         return await _end_here(host.operations, operation.id, seconds)
     deadline = time.monotonic() + seconds
     view = operation
-    while view.state is OperationState.RUNNING and (left := deadline - time.monotonic()) > 0:
-        view = await in_thread(waiting, partial(_ended, host, view, min(left, HEARTBEAT)))
+    while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+        view = await in_thread(waiting, partial(_ended, host, view, min(remaining, HEARTBEAT)))
     return view
 
 
 async def _end_here(operations: Everywhere, operation_id: str, seconds: float) -> OperationView:
-    """As `wait_for_end`, without a thread: one that wakes at each step delays the pass."""
+    """Wait in the event loop for the end of an operation that runs only on this host.
+
+    A waiting thread would wake up at each step of the operation and slow down the reconcile pass.
+    """
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
     def wake() -> None:
-        with suppress(RuntimeError):  # the event loop is closed
+        with suppress(RuntimeError):  # RuntimeError means that the event loop is already closed.
             loop.call_soon_threadsafe(ended.set)
 
     with operations.at_end(operation_id, wake), suppress(TimeoutError):
@@ -115,10 +120,13 @@ async def _end_here(operations: Everywhere, operation_id: str, seconds: float) -
 
 
 def _ended(host: Host, seen: OperationView, timeout: float) -> OperationView:
-    """As `wait_for_end`, in a thread: each step of the operation would wake the event loop."""
+    """Block until an operation ends or the timeout expires, and return the state of the operation.
+
+    The whole wait runs in one thread, so that the steps of the operation do not wake the event loop.
+    """
     deadline = time.monotonic() + timeout
-    while seen.state is OperationState.RUNNING and (left := deadline - time.monotonic()) > 0:
-        seen = host.operations.wait(seen.id, seen, left)
+    while seen.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
+        seen = host.operations.wait(seen.id, seen, remaining)
     return seen
 
 

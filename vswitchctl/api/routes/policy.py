@@ -1,6 +1,6 @@
-"""Replace and remove one ACL or group of a running topology (incremental policy change).
+"""API routes that create, replace or remove one ACL or group of a running topology.
 
-Only the change is checked against the topology, stored, compiled and sent.
+The daemon validates, stores, compiles and installs only the changed part of the topology.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from vswitchctl.model.views.operations import OperationView
 router = noun_router("acls", "/topologies/{topology}")
 
 MOST_LINES = 16 * 1024
-"""Characters of the lines of an ACL's rules: 1,000 rules of a file of a million lines take half of it."""
+"""The maximum length of the `lines` parameter, which lists the line number of each ACL rule.
+
+An ACL with 1,000 rules in a file of a million lines needs half of this length.
+"""
 
 LinesText = Annotated[
     str,
@@ -76,7 +79,10 @@ async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
 
 
 def _lines(text: str, source: str, rules: int) -> tuple[int, ...]:
-    """Raises UserError where they are not of these rules, or of no file."""
+    """Parse the comma-separated line numbers of an ACL's rules.
+
+    Raise UserError if the count differs from the number of rules, or if `source` has no file name.
+    """
     lines = tuple(map(int, text.split(","))) if text else ()
     if lines and len(lines) != rules:
         raise UserError(
@@ -106,7 +112,7 @@ async def _change(write: Write, topology: str, change: PolicyChange) -> Response
 
 
 def _add(write: Write, topology: str, change: PolicyChange) -> OperationView:
-    """Create an ACL or group. Raises Outdated where it exists."""
+    """Create an ACL or a group. Raise Outdated if the object already exists."""
     host = write.host
     while True:
         stored = host.inventory.stored(topology)
@@ -121,4 +127,5 @@ def _add(write: Write, topology: str, change: PolicyChange) -> OperationView:
         except Outdated:
             if expected != stored.generation:
                 raise
-            # Something was changed meanwhile, which may have been another entry.
+            # Another request changed the topology at the same time. Try again, because that request may have
+            # changed an unrelated object.

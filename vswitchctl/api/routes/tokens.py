@@ -1,4 +1,4 @@
-"""API tokens: create, list, revoke. A secret is returned once, when its token is created."""
+"""API routes that create, list and revoke tokens. Only the creation reply contains the secret."""
 
 from __future__ import annotations
 
@@ -28,12 +28,14 @@ def tokens(tokens: TokensDep) -> tuple[TokenView, ...]:
 def create_token(wanted: NewToken, tokens: TokensDep, host: HostDep, response: Response) -> CreatedToken:
     """Create an API token. The secret of the token appears only in this reply."""
     if wanted.tenant is not None:
-        asked = tenant_name(wanted.tenant)
-        there = [(view.topology, view.name) for view in host.inventory.tenants()]
-        if not any(name == asked.name and asked.within(topology) for topology, name in there):
-            known = sorted({name for _, name in there} | {f"{topology}/{name}" for topology, name in there})
+        requested = tenant_name(wanted.tenant)
+        tenants = [(view.topology, view.name) for view in host.inventory.tenants()]
+        if not any(name == requested.name and requested.within(topology) for topology, name in tenants):
+            names = sorted(
+                {name for _, name in tenants} | {f"{topology}/{name}" for topology, name in tenants}
+            )
             raise NotFound(
-                f"tenant '{wanted.tenant}' does not exist", one_of(wanted.tenant, known, "the tenants are:")
+                f"tenant '{wanted.tenant}' does not exist", one_of(wanted.tenant, names, "the tenants are:")
             )
     response.headers["Cache-Control"] = "no-store"
     return tokens.create(wanted)

@@ -1,4 +1,7 @@
-"""Topologies: list, read, plan, apply, destroy. Custom verbs follow a colon (google AIP-136)."""
+"""API routes that list, read, plan, apply and destroy topologies.
+
+A custom action follows a colon in the path, as in `/topologies:plan` (Google AIP-136).
+"""
 
 from __future__ import annotations
 
@@ -73,9 +76,9 @@ def plan(
     needs.
     """
     stored = check_on_host(host, document)
-    own = partial(host.planner.plan, document, flows=flows, impact=impact)
+    plan_locally = partial(host.planner.plan, document, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
-    view = planned(request, hosts, own=own, body=document)
+    view = planned(request, hosts, own=plan_locally, body=document)
     findings = tuple(map(str, getattr(request.state, "warnings", ())))
     return view.model_copy(update={"findings": findings}) if findings else view
 

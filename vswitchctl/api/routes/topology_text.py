@@ -1,4 +1,4 @@
-"""Topologies as text, for an editor: a stored one as YAML, and a text as a document with its findings."""
+"""API routes that let an editor fetch a stored topology as YAML, and parse the edited text."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from vswitchctl.topology.notes import policy_notes
 router = noun_router("topologies", "/topologies")
 
 TEXT = "text/plain"
-"""Generated clients read this type, and not that of YAML."""
+"""The media type of YAML replies. Generated clients can read text/plain, but not the YAML type."""
 
 
 @router.post(":read", operation_id="read_topology_text")
@@ -32,12 +32,12 @@ def read(text: TopologyText) -> ReadTopology:
     """
     suffix = text.file[text.file.rfind(".") :].lower() if "." in text.file else ""
     document = load_text(text.text, FORMATS.get(suffix, "yaml"), text.file)
-    found = (
+    parsed = (
         TopologyDocument(topology=document.topology, sources=document.sources) if document.topology else None
     )
-    findings = tuple(DocumentFindingView(**dataclasses.asdict(one)) for one in document.findings)
+    findings = tuple(DocumentFindingView(**dataclasses.asdict(finding)) for finding in document.findings)
     notes = tuple(DocumentFindingView(**dataclasses.asdict(note)) for note in policy_notes(document))
-    return ReadTopology(document=None if document.errors else found, findings=findings, notes=notes)
+    return ReadTopology(document=None if document.errors else parsed, findings=findings, notes=notes)
 
 
 @router.get(

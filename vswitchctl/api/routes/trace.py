@@ -1,4 +1,4 @@
-"""Packet tracing by the switch (`ofproto/trace`), and packets that it drops now."""
+"""API routes that trace a packet with `ofproto/trace`, and stream the packets being dropped."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ from vswitchctl.model.views.trace import (
 )
 
 HEARTBEAT = 5.0
-"""Seconds of silence after which an empty line is sent, so that either side notices a lost peer."""
+"""The number of idle seconds after which the stream of dropped packets sends an empty line.
+
+The empty line lets the client and the server detect a lost connection.
+"""
 
 router = noun_router("trace", "/trace")
 
@@ -145,13 +148,17 @@ async def live(
 
 
 def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
-    """Start watching the hosts of a query. Return their drops, and the reason for each missing host."""
+    """Start watching for dropped packets on all hosts that are relevant to a query.
+
+    Return the merged stream of dropped packets, and the reason for each host that is not being watched.
+    """
     peers = peers_of(request)
-    others: list[str] = []
-    with suppress(Unreachable):  # Without the database, the daemon can still watch its own host.
-        known = set() if is_of_one(request) else peers.known().keys() - {peers.host}
-        others = hosts_to_watch(host.store.read(), query, known) if known else []
-    if not others:
+    watched_peers: list[str] = []
+    # If the intent database is unreachable, the daemon watches only its own host.
+    with suppress(Unreachable):
+        peer_names = set() if is_of_one(request) else peers.known().keys() - {peers.host}
+        watched_peers = hosts_to_watch(host.store.read(), query, peer_names) if peer_names else []
+    if not watched_peers:
         return host.live_drops.live(query), {}
 
     def start(name: str) -> Batches:
@@ -159,7 +166,7 @@ def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dic
             return host.live_drops.live(query)
         return remote_batches(name, peers.open(name, question_of(request)))
 
-    names = [peers.host, *others[:MAX_HOSTS]]
+    names = [peers.host, *watched_peers[:MAX_HOSTS]]
     with ThreadPoolExecutor(len(names)) as threads:
         started = dict(
             zip(names, threads.map(lambda name: outcome(partial(start, name)), names), strict=True)
@@ -168,7 +175,9 @@ def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dic
         if isinstance(error := started.get(name), VswitchctlError) and not isinstance(error, NotFound):
             raise error
     streams, missing = settled(started, peers.host)
-    missing |= dict.fromkeys(others[MAX_HOSTS:], f"one request can watch at most {MAX_HOSTS} other hosts")
+    missing |= dict.fromkeys(
+        watched_peers[MAX_HOSTS:], f"one request can watch at most {MAX_HOSTS} other hosts"
+    )
     return merged(streams, query.count), missing
 
 

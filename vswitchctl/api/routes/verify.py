@@ -1,4 +1,7 @@
-"""Verify the reachability that a topology implies: a read that may take seconds, with its progress."""
+"""The API route that verifies which endpoints of a topology can reach each other.
+
+The verification changes nothing but may take seconds, so the route can stream its progress.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ PROGRESS = {
         "result": {"anyOf": [{"$ref": "#/components/schemas/VerifyView"}, {"type": "null"}]},
     },
 }
-"""A `VerifyProgress`, as a line of the stream."""
+"""The JSON schema of `VerifyProgress`, which is one line of the progress stream."""
 
 router = noun_router("topologies", "/topologies")
 
@@ -71,7 +74,8 @@ async def verify(
     limit: Annotated[
         int, Query(ge=1, description="The maximum number of packets to verify individually.")
     ] = MOST_QUESTIONS,
-    format: Annotated[Literal["json", "ndjson"], Query()] = "json",  # the word that callers use
+    # The name `format` shadows a builtin, but clients use it as the query parameter.
+    format: Annotated[Literal["json", "ndjson"], Query()] = "json",
 ) -> StreamingResponse | VerifyView:
     """Compute the reachability matrix of a topology, and verify it with traces of the installed flows.
 
@@ -91,14 +95,14 @@ async def verify(
 def _lines(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterator[str]:
     yield first.model_dump_json() + "\n"
     try:
-        for one in progress:
-            yield one.model_dump_json() + "\n"
+        for update in progress:
+            yield update.model_dump_json() + "\n"
     except VswitchctlError as error:
         yield problem_of(error).model_dump_json() + "\n"
 
 
 def _result(last: VerifyProgress, progress: Iterator[VerifyProgress]) -> VerifyView:
-    for one in progress:
-        last = one
-    assert last.result is not None  # noqa: S101  # the last one has it
+    for update in progress:
+        last = update
+    assert last.result is not None  # noqa: S101  # The last progress report contains the result.
     return last.result

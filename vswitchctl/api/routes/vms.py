@@ -1,4 +1,4 @@
-"""libvirt's virtual machines: list them, attach and detach NICs, live migration, evacuation."""
+"""API routes that list libvirt VMs, attach and detach NICs, migrate VMs and evacuate a host."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ NDJSON = "application/x-ndjson"
 
 
 def _lines_of(view: type[View]) -> dict[int | str, dict[str, Any]]:
-    """OpenAPI description of a stream's answer."""
+    """Return the OpenAPI description of an NDJSON reply whose lines are instances of `view`."""
     schema = {"$ref": f"#/components/schemas/{view.__name__}"}
     description = f"A stream of progress reports, with one {view.__name__} object per line."
     return {200: {"description": description, "content": {NDJSON: {"schema": schema}}, "model": view}}
@@ -143,14 +143,17 @@ def abort_evacuation(host: HostDep) -> None:
 async def _following(
     waiting: CapacityLimiter, begin: Callable[[], Generator[MigrationProgress]]
 ) -> StreamingResponse:
-    """Stream the steps. A failure of the first is an ordinary error response."""
+    """Start a migration or an evacuation, and return a response that streams its progress.
+
+    If the first step fails, the client receives an ordinary error reply instead of a stream.
+    """
     steps = await in_thread(waiting, begin)
     first = await in_thread(waiting, lambda: next(steps, None))
     return _Steps(first, steps)
 
 
 class _Steps(StreamingResponse):
-    """A stream of work that is aborted when the client disconnects."""
+    """A stream of migration progress that aborts the migration if the client disconnects."""
 
     def __init__(self, first: MigrationProgress | None, steps: Generator[MigrationProgress]) -> None:
         lines = _lines(first, steps) if first is not None else ()
@@ -166,7 +169,10 @@ class _Steps(StreamingResponse):
 
 
 def _lines(first: MigrationProgress, steps: Iterator[MigrationProgress]) -> Iterator[str]:
-    """A later failure is the last line: the answer has begun."""
+    """Yield one line of JSON for each step of a migration.
+
+    An error becomes the last line of the stream, because the HTTP status has already been sent.
+    """
     yield first.model_dump_json() + "\n"
     try:
         for step in steps:
