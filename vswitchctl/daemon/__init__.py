@@ -1,1 +1,1 @@
-"""The daemon of a host: composition root, the API's service, start and stop."""
+"""Assemble, start and stop the daemon that runs on each host."""

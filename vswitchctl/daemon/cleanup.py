@@ -20,16 +20,16 @@ from vswitchctl.settings import Settings
 from vswitchctl.time_scale import scaled
 
 SWITCH_TIMEOUT = scaled(60.0)
-"""Seconds that ovs-vswitchd may take to release the devices of its ports."""
+"""The timeout in seconds for ovs-vswitchd to release the devices of deleted ports."""
 
 REMOTE_SWITCH_TIMEOUT = scaled(10.0)
-"""Seconds that the clean-up of remote switches may take."""
+"""The timeout in seconds for cleaning up remote switches."""
 
 NO_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 
 
 def delete_networks(settings: Settings) -> list[str]:
-    """Delete everything that has our ownership mark, and return a sentence for each failure.
+    """Delete all network objects that vswitchctl owns, and return a message for each failure.
 
     The daemon must be stopped. This function may start a private Open vSwitch, which the caller must stop.
     """
@@ -43,7 +43,10 @@ def delete_networks(settings: Settings) -> list[str]:
 
 
 def _start_switch(settings: Settings) -> bool:
-    """Start a private Open vSwitch unless the system runs one. Return False if none is installed."""
+    """Start a private Open vSwitch unless the system's Open vSwitch is running.
+
+    Return False if Open vSwitch is not installed.
+    """
     if system_ovs_running(settings):
         return True
     try:
@@ -63,8 +66,8 @@ def _can_load_libvirt() -> bool:
 
 
 def _delete_with_loop(settings: Settings) -> list[str]:
-    """Run the reconcile loop without topologies, so that it deletes everything with our ownership mark."""
-    # These modules need libvirt's library, which may be missing when this file is imported.
+    """Run the reconcile loop without topologies, so that it deletes everything that vswitchctl owns."""
+    # These imports are local because they need the libvirt library, which may not be installed.
     from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
     from vswitchctl.daemon.switch import Switch
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks
@@ -102,13 +105,17 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
             switch.wait_applied(SWITCH_TIMEOUT)
             switch.set_zone_timeouts({})
         failures += netlink.apply(plan.netlink_down)
-        # Former uplinks lose their filters. The libvirt networks that VMs still use keep theirs.
+        # Remove the packet filters from former uplinks, but keep the filters of libvirt networks that VMs
+        # still use.
         netlink.repair_filters(foreign)
     return [f"{failure.change.owner.text}: {failure.message}" for failure in failures]
 
 
 def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
-    """Delete our libvirt networks that no VM uses, and return the devices that still need a filter."""
+    """Delete the libvirt networks that vswitchctl created and that no VM uses.
+
+    Return the devices that still need a packet filter.
+    """
     from vswitchctl.drivers.libvirt import LibvirtDriver
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks
     from vswitchctl.reconcile.host_protection import foreign_devices

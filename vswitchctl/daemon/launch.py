@@ -1,8 +1,9 @@
-"""`up`, `restart` and `down`: start and stop the daemon, and private databases and Open vSwitch.
+"""Implement the commands `up`, `restart` and `down`.
 
-Where the daemon is a service of systemd, they start and stop that.
+The commands start and stop the daemon, its private databases and its private Open vSwitch. If the daemon is
+installed as a systemd service, the commands control that service instead.
 
-This only starts and stops processes, so the daemon's own modules are not imported at first.
+This module only manages processes, so it imports the daemon's other modules only when they are needed.
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ from vswitchctl.settings import PREFIX, Settings, answers
 from vswitchctl.time_scale import scaled
 
 LAST_SECONDS = scaled(30.0)
-"""Timeout for a failed daemon to end."""
+"""The timeout in seconds for a daemon to exit after its start has failed."""
 
 SETTLE_SECONDS = scaled(90.0)
-"""Timeout for a daemon to answer after its start, or to end after SIGTERM."""
+"""The timeout in seconds for a daemon to reply after starting, or to exit after SIGTERM."""
 
 LOOK_SECONDS = 0.1
-"""Interval of checks of a daemon that starts or ends."""
+"""The polling interval in seconds while waiting for a daemon to start or exit."""
 
 Report = Callable[[str], None]
 """A callback that receives progress text.
@@ -48,7 +49,7 @@ JSON output, so they must not change. A `tell` callback receives a sentence for 
 OVS_PROCESSES = ("ovsdb-server", "ovs-vswitchd")
 
 SYSTEM = "unix:/run/openvswitch/db.sock"
-"""The database of the system's Open vSwitch."""
+"""The address of the OVSDB socket of the system's Open vSwitch."""
 
 
 def _ignore(_: str) -> None:
@@ -56,7 +57,10 @@ def _ignore(_: str) -> None:
 
 
 def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
-    """Start what does not run yet: databases, switch, daemon. Raises UserError."""
+    """Start the intent database, Open vSwitch and the daemon, unless they are already running.
+
+    Raise UserError if a component cannot be started.
+    """
     service = _service(settings)
     if service is not None:
         report("the service is already running" if service.running else "service")
@@ -70,11 +74,11 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
         return
     settings.make_directories()
     embedded = Embedded(settings)
-    before = embedded.status()
+    initial_pids = embedded.status()
     report("intent database")
     embedded.up_intent()
     if embedded.serves_intent:
-        tell(_start_sentence("the intent database", was_running=before["intent"] is not None))
+        tell(_start_sentence("the intent database", was_running=initial_pids["intent"] is not None))
     else:
         tell(f"The daemon uses the intent database at {settings.intent_remote}.")
     if system_ovs_running(settings):
@@ -85,7 +89,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
         embedded.up_ovs()
         tell(
             _start_sentence(
-                "the private Open vSwitch", was_running=all(before[name] for name in OVS_PROCESSES)
+                "the private Open vSwitch", was_running=all(initial_pids[name] for name in OVS_PROCESSES)
             )
         )
     if _runs(settings):
@@ -103,10 +107,10 @@ def _start_sentence(subject: str, *, was_running: bool) -> str:
 
 
 def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
-    """Restart the daemon with its former settings, overridden by those that are given now.
+    """Restart the daemon with its previous settings, overridden by any newly given settings.
 
-    Databases and Open vSwitch keep running; without a daemon this is `up`. Raises UserError for a daemon that
-    neither `up` nor systemd has started, and does not end it.
+    The databases and Open vSwitch keep running. If no daemon is running, this function calls `up`. If neither
+    `up` nor systemd started the daemon, raise UserError and leave the daemon running.
     """
     service = _service(settings)
     if service is not None:
@@ -137,27 +141,29 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
 
 
 def _service(settings: Settings) -> Service | None:
-    """The service, unless `up` has started the daemon without it, or another one is meant.
+    """Return the systemd service that this command should control, if there is such a service.
 
-    Raises UserError where settings are given that the service would not take.
+    Return None if the service is not installed, if `up` started the daemon directly, or if the environment
+    selects another `run_dir`. Raise UserError if the environment overrides other settings, because the
+    service would ignore them.
     """
     if read_pid(_pidfile(settings), "vswitchctl") is not None:
         return None
     service = Service()
     if not service.installed:
         return None
-    given = config_file.replaced(os.environ, type(settings).model_fields)
-    if "run_dir" in given:
+    overrides = config_file.replaced(os.environ, type(settings).model_fields)
+    if "run_dir" in overrides:
         return None
-    if given:
-        variable = PREFIX + given[0].upper()
+    if overrides:
+        variable = PREFIX + overrides[0].upper()
         raise UserError(
             (
                 f"the daemon runs as a systemd service, so the environment variable {variable} of this "
                 "command has no effect on the daemon"
             ),
             (
-                f"add the line '{given[0]} = VALUE' to the file {config_file.FILE}, then run: sudo "
+                f"add the line '{overrides[0]} = VALUE' to the file {config_file.FILE}, then run: sudo "
                 "vswitchctl restart"
             ),
         )
@@ -165,7 +171,8 @@ def _service(settings: Settings) -> Service | None:
 
 
 def _start_daemon(settings: Settings) -> None:
-    stop_supervisor(settings)  # it still has the former daemon's settings and version
+    # A running supervisor still has the settings and the version of the previous daemon.
+    stop_supervisor(settings)
     try:
         _spawn(settings)
     finally:
@@ -173,24 +180,24 @@ def _start_daemon(settings: Settings) -> None:
 
 
 def _environment(pid: int) -> dict[str, str]:
-    """The environment that a process was started with."""
+    """Return the environment variables that a process was started with."""
     text = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes())
     return {name: value for name, _, value in (pair.partition("=") for pair in text.split("\0"))}
 
 
 def _runs(settings: Settings) -> bool:
-    """Whether a daemon runs and answers. Waits for one that is starting or ending.
+    """Return whether a daemon is running and accepts connections on the API socket.
 
-    Raises UserError where it does neither in time.
+    If the daemon is starting or exiting, wait for the outcome. Raise UserError if the wait times out.
     """
     pid = read_pid(_pidfile(settings), "vswitchctl")
     if pid is None:
         return False
-    end = time.monotonic() + SETTLE_SECONDS
+    deadline = time.monotonic() + SETTLE_SECONDS
     while not answers(settings.api_socket):
         if wait_exit(pid, LOOK_SECONDS):
             return False
-        if time.monotonic() > end:
+        if time.monotonic() > deadline:
             raise UserError(
                 f"the daemon (process {pid}) is running, but does not reply on socket {settings.api_socket}",
                 "restart the daemon: sudo vswitchctl restart",
@@ -199,24 +206,25 @@ def _runs(settings: Settings) -> bool:
 
 
 def _spawn(settings: Settings) -> None:
-    """Start the daemon in a session of its own; returns once it is ready. Its output goes to the log."""
+    """Start the daemon in a new session with its output in `daemon.log`, and wait until it is ready."""
     log, pidfile = settings.state_dir / "daemon.log", _pidfile(settings)
-    ready, tell = os.pipe()
-    with log.open("ab") as output, os.fdopen(ready, "rb") as answer:
+    read_fd, write_fd = os.pipe()
+    with log.open("ab") as output, os.fdopen(read_fd, "rb") as ready_pipe:
         os.fchmod(output.fileno(), 0o600)
         process = subprocess.Popen(
-            [sys.executable, "-Pm", "vswitchctl.cli.main", "run"],  # not from the current directory
+            # The option -P stops Python from importing modules from the current directory.
+            [sys.executable, "-Pm", "vswitchctl.cli.main", "run"],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             start_new_session=True,
-            pass_fds=[tell],
-            env={**os.environ, **settings.environment(), READY_FD: str(tell)},
+            pass_fds=[write_fd],
+            env={**os.environ, **settings.environment(), READY_FD: str(write_fd)},
         )
-        os.close(tell)
+        os.close(write_fd)
         pidfile.write_text(f"{process.pid}\n")
         pidfile.chmod(0o600)
-        if answer.readline() != b"ready\n":
+        if ready_pipe.readline() != b"ready\n":
             process.wait(timeout=LAST_SECONDS)
             pidfile.unlink()
             raise UserError(
@@ -230,20 +238,21 @@ def _last_line(log: Path) -> str:
 
 
 def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore) -> None:
-    """Stop the daemon, then what `up` started. Devices and namespaces stay for the next `up`.
+    """Stop the daemon, and then the servers that `up` started.
 
-    With `purge`, first removes the networks of every topology, and at the end databases and logs.
+    By default, devices and namespaces remain for the next `up`. With `purge`, delete the networks of all
+    topologies before stopping the servers, and then delete the databases and logs.
     """
     embedded = Embedded(settings)
     if purge:
         embedded.check_purge()
     elif not system_ovs_running(settings):
         _refuse_cut_off()
-    before = embedded.status()
+    initial_pids = embedded.status()
     had_daemon = stop_daemon(settings, report, tell)
     if purge:
         report("networks")
-        # The imports take a second, and only this needs them.
+        # These imports are local because they take a second and only a purge needs them.
         from vswitchctl.daemon.cleanup import delete_networks
         from vswitchctl.daemon.switch import FORMER_COUNTS
 
@@ -251,20 +260,25 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
             report(f"left as it is: {reason}")
             tell(f"Left unchanged: {reason}")
         if not system_ovs_running(settings):
-            _refuse_cut_off()  # its port could not be removed
+            # If the clean-up failed to remove an uplink port, the host's own traffic may still depend on the
+            # switch.
+            _refuse_cut_off()
         (settings.run_dir / FORMER_COUNTS).unlink(missing_ok=True)
     report("databases and switch")
     if not system_ovs_running(settings):
         end_services()
         _seal_kernel_ports()
     embedded.down(purge=purge)
-    _tell_stopped(settings, before, had_daemon, tell)
+    _tell_stopped(settings, initial_pids, had_daemon, tell)
     if purge:
         tell("Deleted this host's networks and its stored state.")
 
 
 def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ignore) -> bool:
-    """Stop the daemon and its supervisor, but no server. Return whether a daemon was running."""
+    """Stop the daemon and its supervisor, and return whether a daemon was running.
+
+    This function does not stop the database servers or Open vSwitch.
+    """
     service = Service()
     stops_service = service.running and "run_dir" not in config_file.replaced(os.environ, ["run_dir"])
     if stops_service:
@@ -283,7 +297,7 @@ def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ig
 
 
 def _tell_stopped(settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report) -> None:
-    """Say which servers `down` has stopped. `before` has the process ID that each server had."""
+    """Report which servers `down` stopped. `before` holds the previous process ID of each server."""
     if any(before[name] for name in OVS_PROCESSES):
         tell("Stopped the private Open vSwitch.")
     if before["intent"] is not None:
@@ -300,14 +314,15 @@ def _tell_stopped(settings: Settings, before: dict[str, int | None], had_daemon:
 def _seal_kernel_ports() -> None:
     """Add filters to the kernel datapath's ports before a private Open vSwitch deletes that datapath."""
     if Path("/sys/class/net/ovs-system").exists():
-        from vswitchctl.drivers.netlink import NetlinkDriver  # Only this function needs this slow import.
+        # This import is local because it is slow and only this function needs it.
+        from vswitchctl.drivers.netlink import NetlinkDriver
 
         with closing(NetlinkDriver()) as netlink:
             netlink.seal_kernel_ports()
 
 
 def _refuse_cut_off() -> None:
-    """Raise Conflict where this host is reached by a port of the switch that would stop."""
+    """Raise Conflict if stopping Open vSwitch would disconnect this host from the network."""
     devices = ", ".join(moved_devices())
     if devices:
         raise Conflict(

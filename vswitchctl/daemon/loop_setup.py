@@ -36,18 +36,25 @@ def system_datapath() -> bool:
 
 
 class ChangeNotifier:
-    """Passes the events of the drivers to the loop and to workers. The drivers exist before the loop does."""
+    """Passes change events from the drivers to the reconcile loop and to background workers.
+
+    The drivers cannot call the loop directly, because they are created before the loop.
+    """
 
     def __init__(self) -> None:
         self.loop: Loop | None = None
         self._subscribers: tuple[Callable[[], None], ...] = ()
 
     def subscribe(self, wake: Callable[[], None]) -> None:
-        """Call a function after every change, except after changes of flows."""
+        """Register a callback that runs after every change, except after changes of OpenFlow flows."""
         self._subscribers += (wake,)
 
     def notify(self, bridge: str | None = None) -> None:
-        """Report a change of the host or of the intent, or a change of the flows of one bridge."""
+        """Report a change to the reconcile loop.
+
+        `bridge` names a bridge whose flows have changed. If `bridge` is None, the host or the intent database
+        has changed, and the background workers are notified too.
+        """
         if self.loop is not None:
             self.loop.mark(bridge)
         if bridge is None:
@@ -69,9 +76,10 @@ def create_loop(
     remote_openflow: Callable[..., OpenFlowDriver] = OpenFlowDriver,
     status_reporters: Sequence[StatusReporter] = (),
 ) -> Loop:
-    """Create the loop without starting it. `stack` closes its drivers.
+    """Create the reconcile loop and its drivers, without starting the loop.
 
-    `remote_openflow` creates the OpenFlow driver of a remote switch.
+    The drivers are closed when the caller closes `stack`. `remote_openflow` creates the OpenFlow driver of a
+    remote switch.
     """
     settings = switch.place.settings
     netlink = NetlinkDriver(on_change=notifier.notify)

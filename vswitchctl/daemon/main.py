@@ -1,4 +1,4 @@
-"""The daemon's composition root: creates and connects drivers, intent database, reconcile loop and API."""
+"""Run the daemon by connecting the drivers, the intent database, the reconcile loop and the API."""
 
 from __future__ import annotations
 
@@ -36,23 +36,24 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 STOP_SECONDS = scaled(30.0)
-"""Timeout for a running reconcile pass to end."""
+"""The timeout in seconds for a running reconcile pass to finish when the daemon stops."""
 
 Listening = list[tuple[tuple[str, ...], TlsFiles]]
-"""Addresses of TCP listeners, with their certificate."""
+"""Groups of TCP listen addresses, each with the TLS certificate files for those addresses."""
 
 
 def run(settings: Settings, switch: Switch) -> None:
-    """Run the daemon until SIGTERM or SIGINT: reconcile, and serve the API. Forwarding continues without it.
+    """Run the reconcile loop and serve the API until SIGTERM or SIGINT arrives.
 
-    Starts the embedded intent database, and restarts it whenever it ends. It does not start Open vSwitch,
-    which would end with the daemon: the supervisor that `up` starts does that.
+    This function starts the embedded intent database, which is restarted whenever it exits. The daemon does
+    not start Open vSwitch, because packet forwarding must continue after the daemon exits. The supervisor
+    that `vswitchctl up` starts is responsible for Open vSwitch.
     """
     settings.make_directories()
     listening = _listening(settings)
     for addresses, files in listening:
         if addresses:
-            files.context()  # report errors in certificates before anything is started
+            files.context()  # Load the certificates now, so that errors are reported before anything starts.
     embedded = Embedded(settings)
     embedded.up_intent()
     with ExitStack() as stack:
@@ -66,13 +67,18 @@ def run(settings: Settings, switch: Switch) -> None:
             on_transaction=instruments.intent_transaction,
             pki_dir=settings.pki_dir,
         )
-        alone = embedded.intent_is_private
-        store = connect(on_change=notifier.notify, on_arrivals=notifier.notify_workers, only_own=not alone)
+        is_standalone = embedded.intent_is_private
+        store = connect(
+            on_change=notifier.notify, on_arrivals=notifier.notify_workers, only_own=not is_standalone
+        )
         stack.callback(store.close)
-        whole = store if alone else stack.enter_context(closing(WholeIntent(store, connect)))
+        site_store = store if is_standalone else stack.enter_context(closing(WholeIntent(store, connect)))
         reporter = stack.enter_context(closing(Reporter(store)))
-        apps = load_apps()  # the intent comes meanwhile
-        load_hooks(CompileHooks)  # The first pass must not import these while this thread imports the API.
+        # The topologies arrive from the intent database in the background while the OpenFlow apps load.
+        apps = load_apps()
+        # Import the compile hooks now. The first reconcile pass must not import them while this thread
+        # imports the API.
+        load_hooks(CompileHooks)
         acl_log = AclLog(store.read, journal=recorder.journal)
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
         loop = create_loop(
@@ -91,14 +97,15 @@ def run(settings: Settings, switch: Switch) -> None:
         )
         loop.watch(recorder)
         loop.watch(instruments)
-        loop.watch(RestartEvents(RestartLog(DIRECTORY).read, recorder.journal))  # The restarts of dnsmasq.
+        # Record each restart of dnsmasq as an event.
+        loop.watch(RestartEvents(RestartLog(DIRECTORY).read, recorder.journal))
         restart_events = RestartEvents(restarts.read, recorder.journal)
         loop.watch(restart_events)
         thread = threading.Thread(target=_reconcile, args=[loop], name="reconcile", daemon=True)
         thread.start()
         stack.callback(thread.join, timeout=STOP_SECONDS)
         stack.callback(loop.stop)
-        # The API is imported only now, so that the first pass does not have to wait for the import.
+        # The API is imported late, so that the first reconcile pass does not have to wait for the import.
         from vswitchctl.daemon.serving import serve_api
 
         after_imports()
@@ -108,7 +115,7 @@ def run(settings: Settings, switch: Switch) -> None:
             place=switch.place,
             loop=loop,
             local_store=store,
-            site_store=whole,
+            site_store=site_store,
             reporter=reporter,
             acl_log=acl_log,
             instruments=instruments,
@@ -120,7 +127,10 @@ def run(settings: Settings, switch: Switch) -> None:
 
 
 def _supervise(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
-    """Supervise the intent database, unless `up` has started a supervisor. Returns the log of restarts."""
+    """Supervise the embedded intent database, and return the log of server restarts.
+
+    If `vswitchctl up` started the daemon, a separate supervisor process does this work instead.
+    """
     log = RestartLog(settings.run_dir)
     if embedded.serves_intent and not started_by_up():
         stack.enter_context(closing(Supervisor(embedded.intent_servers(), log))).start()
@@ -128,7 +138,10 @@ def _supervise(settings: Settings, embedded: Embedded, stack: ExitStack) -> Rest
 
 
 def _listening(settings: Settings) -> Listening:
-    """Listeners with TLS: for users with tokens, and for other hosts with certificates. Raises UserError."""
+    """Return the addresses and TLS files of the listeners for API users and for other hosts.
+
+    Users authenticate with tokens, and hosts with certificates. Raise UserError if `peer_listen` is invalid.
+    """
     pki = Directory(settings.pki_dir)
     peers = (peer_address(settings.peer_listen),) if settings.peer_listen else ()
     return [
@@ -138,9 +151,11 @@ def _listening(settings: Settings) -> Listening:
 
 
 def _reconcile(loop: Loop) -> None:
-    """Run the loop; if it crashes, end the process: the daemon must not look alive, and is started again.
+    """Run the reconcile loop, and exit the process if the loop crashes.
 
-    A daemon that stops closes its connections after STOP_SECONDS, also under a longer pass: no crash.
+    A daemon without its loop must not appear healthy, and exiting allows a restart. An exception during
+    shutdown is not a crash, because the daemon closes its connections after `STOP_SECONDS` even if a
+    reconcile pass is still running.
     """
     try:
         loop.run()
@@ -155,4 +170,4 @@ def _reconcile(loop: Loop) -> None:
             )
             return
         LOG.critical("the daemon is exiting, because a bug crashed the reconciliation loop", exc_info=True)
-        os._exit(70)  # EX_SOFTWARE, sysexits.h
+        os._exit(70)  # Exit status 70 is EX_SOFTWARE in sysexits.h.

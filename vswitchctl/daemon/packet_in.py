@@ -20,5 +20,8 @@ def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
 
 
 def without_acl_log(dispatch: Answer) -> Answer:
-    """Return the dispatcher for remote switches. They have no ACLs, so a log packet would be forged."""
+    """Return a packet-in dispatcher for remote switches that ignores ACL log packets.
+
+    Remote switches have no ACLs, so a log packet from such a switch must be forged.
+    """
     return lambda packet: () if packet.opcode == Opcode.LOG else dispatch(packet)

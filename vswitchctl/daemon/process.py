@@ -1,4 +1,4 @@
-"""Sets up the daemon's process: memory allocator, garbage collector, thread switching and stack dumps."""
+"""Configure the daemon's memory allocator, garbage collector, thread switching and stack dumps."""
 
 from __future__ import annotations
 
@@ -12,25 +12,34 @@ from vswitchctl import logs
 from vswitchctl.settings import Settings
 
 SWITCH_SECONDS = 0.001
-"""Python's thread switch interval: how long a compile may delay a thread that a socket has woken. The default
-of 5 ms, for each of some hundred messages, was most of the duration of a flow dump."""
+"""Python's thread switch interval in seconds.
+
+The interval limits how long the flow compiler can delay a thread that has received data on a socket. A flow
+dump has a few hundred messages. With the default of 5 ms, these delays made up most of the dump's duration.
+"""
 
 COLLECT = (700, 10, 10)
-"""gc.set_threshold: Python's own. Commands, and the start, have another (`vswitchctl/cli/main.py`)."""
+"""Python's default garbage collection thresholds, which the daemon restores after it starts.
+
+CLI commands and the daemon's startup use a different threshold, which `vswitchctl/cli/main.py` sets.
+"""
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
-"""Options of mallopt(3): malloc.h."""
+"""The parameter numbers for mallopt(3), as defined in malloc.h."""
 
 LARGE = 128 * 1024
-"""Bytes: the thresholds that glibc begins with."""
+"""The mmap and trim threshold of malloc in bytes. The value equals glibc's initial default."""
 
 
 def return_memory() -> None:
-    """Let glibc give memory back to the system, mallopt(3): its own limits grow with the largest block freed.
+    """Configure glibc with mallopt(3) so that it returns freed memory to the operating system.
 
-    One arena serves all threads, of which one at a time runs Python. Large blocks get pages of their own.
+    By default, glibc raises its thresholds to fit the largest freed block. With fixed thresholds, large
+    blocks always get their own pages. One arena is enough for all threads, because only one thread runs
+    Python code at a time.
     """
-    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # another C library has none
+    # A C library other than glibc may not have mallopt().
+    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
         for option, value in ((M_ARENA_MAX, 1), (M_MMAP_THRESHOLD, LARGE), (M_TRIM_THRESHOLD, LARGE)):
             mallopt(option, value)
@@ -47,6 +56,6 @@ def set_up(settings: Settings) -> None:
 
 
 def after_imports() -> None:
-    """Exempt what was imported from garbage collections, which are as usual from here on."""
+    """Exclude imported objects from garbage collection, and restore the default thresholds."""
     gc.freeze()
     gc.set_threshold(*COLLECT)

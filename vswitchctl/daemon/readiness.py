@@ -8,19 +8,28 @@ from contextlib import suppress
 from typing import Final
 
 READY_FD = "VSWITCHCTL_READY_FD"
-"""Environment variable with a file descriptor, to which the daemon writes one line once it is ready."""
+"""The environment variable that holds the file descriptor of a pipe to `vswitchctl up`.
+
+The daemon writes one line to the pipe when the daemon is ready.
+"""
 
 NOTIFY: Final = "NOTIFY_SOCKET"
-"""Environment variable of a service of Type=notify: sd_notify(3)."""
+"""The environment variable in which systemd passes its notification socket. See sd_notify(3).
+
+systemd sets the variable for a service with Type=notify.
+"""
 
 
 def started_by_up() -> bool:
-    """In the daemon, until it is ready: whether `up` started it, and so also a supervisor."""
+    """Return whether `vswitchctl up` started this daemon. That command also starts a supervisor.
+
+    The result is valid only until the daemon reports that it is ready.
+    """
     return READY_FD in os.environ
 
 
 def say_ready() -> None:
-    """In the daemon: notify `up` or systemd that it is ready, if that started it."""
+    """Notify `vswitchctl up` or systemd that the daemon is ready, if either started the daemon."""
     notify_systemd("READY=1")
     descriptor = os.environ.pop(READY_FD, None)
     if descriptor is not None:
@@ -29,11 +38,11 @@ def say_ready() -> None:
 
 
 def notify_systemd(state: str) -> None:
-    """Report a state such as READY=1 to systemd, if it started this process: sd_notify(3)."""
+    """Send a state such as READY=1 to systemd if systemd started this process. See sd_notify(3)."""
     address = os.environ.get(NOTIFY, "")
     if not address:
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender, suppress(OSError):
-        # '@' stands for the NUL byte of an abstract socket: sd_notify(3), "Notes".
+        # A leading '@' stands for the NUL byte of an abstract socket address. See "Notes" in sd_notify(3).
         sender.connect(f"\0{address[1:]}" if address.startswith("@") else address)
         sender.sendall(state.encode())

@@ -1,4 +1,4 @@
-"""The daemon as a service of systemd: find, start and stop it."""
+"""Find, start and stop the systemd service that runs the daemon."""
 
 from __future__ import annotations
 
@@ -14,44 +14,44 @@ from vswitchctl.time_scale import scaled
 UNIT: Final = "vswitchctl.service"
 
 BOOTED: Final = Path("/run/systemd/system")
-"""A directory that exists where systemd is the init system: sd_booted(3)."""
+"""A directory that exists only if systemd is the init system. See sd_booted(3)."""
 
 COMMAND_SECONDS: Final = scaled(400.0)
-"""Timeout of systemctl: above TimeoutStartSec= of the unit."""
+"""The timeout in seconds for a systemctl command. The value exceeds the unit's TimeoutStartSec=."""
 
 
 class Service:
-    """The unit, as systemd knows it."""
+    """The systemd unit of the daemon. The unit's state is read once, when this object is created."""
 
     def __init__(self) -> None:
         self._state = _state()
 
     @property
     def installed(self) -> bool:
-        """Whether systemd runs this host, and has the unit."""
+        """Return whether systemd manages this host and has loaded the vswitchctl unit."""
         return self._state.get("LoadState") == "loaded"
 
     @property
     def running(self) -> bool:
-        """Whether it has a process, or is about to have one again."""
+        """Return whether the service has a running process or is about to be restarted."""
         return self._state.get("ActiveState", "inactive") not in ("inactive", "failed")
 
     def start(self) -> None:
-        """Start it; returns once the daemon answers. Raises UserError."""
+        """Start the service, and wait until the daemon is ready. Raise UserError on failure."""
         self._call("start")
 
     def restart(self) -> None:
-        """Restart it, or start it; returns once the daemon answers. Raises UserError."""
+        """Restart or start the service, and wait until the daemon is ready. Raise UserError on failure."""
         self._call("restart")
 
     def stop(self) -> None:
-        """Stop it until it is started, or the host boots. Raises UserError."""
+        """Stop the service without disabling its start at boot. Raise UserError on failure."""
         self._call("stop")
 
     def _call(self, verb: str) -> None:
-        done = _systemctl(verb, UNIT)
-        if done.returncode:
-            problem = done.stderr.strip().splitlines() or ["systemctl gave no reason"]
+        result = _systemctl(verb, UNIT)
+        if result.returncode:
+            problem = result.stderr.strip().splitlines() or ["systemctl gave no reason"]
             raise UserError(
                 f"cannot {verb} the vswitchctl service: {problem[0]}",
                 "to read the log of the service, run: journalctl -u vswitchctl -n 20",
@@ -66,17 +66,16 @@ def _state() -> Mapping[str, str]:
 
 
 def _boots_this_host() -> bool:
-    """Whether systemd is process 1, and runs its services in this network namespace.
+    """Return whether systemd is process 1 and runs in the current network namespace.
 
-    A command in another one, as of a container or a test, means the daemon there.
+    A command in another namespace, such as in a container or a test, must control the daemon of that
+    namespace instead of the host's service.
     """
     if not BOOTED.is_dir() or shutil.which("systemctl") is None:
         return False
     try:
-        first = Path("/proc/1")
-        return (first / "comm").read_text() == "systemd\n" and (first / "ns/net").samefile(
-            "/proc/self/ns/net"
-        )
+        init = Path("/proc/1")
+        return (init / "comm").read_text() == "systemd\n" and (init / "ns/net").samefile("/proc/self/ns/net")
     except OSError:
         return False
 

@@ -1,6 +1,6 @@
 """Start the background workers of the daemon, and serve its API.
 
-The daemon imports this once the loop runs.
+The daemon imports this module only after the reconcile loop has started.
 """
 
 from __future__ import annotations
@@ -62,9 +62,10 @@ def serve_api(
     listening: Sequence[tuple[tuple[str, ...], TlsFiles]],
     stack: ExitStack,
 ) -> None:
-    """Start the background workers, and serve the API until SIGTERM or SIGINT. `stack` closes the workers.
+    """Start the background workers, and serve the API until SIGTERM or SIGINT arrives.
 
-    `local_store` has the topologies with a part on this host, and `site_store` has all topologies.
+    `local_store` holds the topologies that use this host, and `site_store` holds all topologies. The workers
+    stop when the caller closes `stack`.
     """
     limits, appctl, journal = limits_of(settings), Unixctl(place.rundir), acl_log.journal
     peers = Peers(
@@ -145,7 +146,11 @@ def _create_migration_coordinator(
 
 
 def _problems(settings: Settings, restarts: RestartEvents, stack: ExitStack) -> Callable[[], tuple[str, ...]]:
-    """Problems of this host's servers and its database member, for answers to other hosts."""
+    """Start monitoring this host's member of the database cluster.
+
+    Return a function that lists the problems of that member and of the host's server processes. The daemon
+    includes these problems in its status replies to other hosts.
+    """
     member = stack.enter_context(closing(OwnMember(Cluster(settings, ANSWER_SECONDS))))
     member.start()
     return lambda: (*restarts.problems(), *member.problems())

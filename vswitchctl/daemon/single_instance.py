@@ -11,13 +11,14 @@ from vswitchctl.errors import Conflict
 
 @contextmanager
 def single_instance() -> Iterator[None]:
-    """Lock against a second daemon in this network namespace: two would undo each other's changes.
+    """Hold a lock that prevents a second daemon from running in this network namespace.
 
-    It is an abstract socket (unix(7)), which exists in one network namespace only, and ends with its process.
+    Two daemons would undo each other's changes. The lock is an abstract socket (see unix(7)), which belongs
+    to one network namespace and disappears when its process exits.
     """
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as name:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as lock_socket:
         try:
-            name.bind("\0vswitchctl")
+            lock_socket.bind("\0vswitchctl")
         except OSError as error:
             raise Conflict(
                 "a vswitchctl daemon is already running in this network namespace",

@@ -1,7 +1,7 @@
-"""The connections to this host's Open vSwitch, opened before the rest of the daemon is imported.
+"""Connect to this host's Open vSwitch before the rest of the daemon is imported.
 
-ovs-vswitchd takes most of a second to list 100,000 flows. Meanwhile the daemon imports what else it needs,
-and compiles.
+ovs-vswitchd needs almost a second to list 100,000 flows. During that time, the daemon imports its other
+modules and compiles the topologies.
 """
 
 from __future__ import annotations
@@ -24,25 +24,34 @@ from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.settings import Settings
 
 FORMER_COUNTS = "former-counts.json"
-"""A file in `settings.run_dir`, which a reboot clears, like the counters of flows."""
+"""The name of the file that preserves the counters of deleted flows.
+
+The file is in `settings.run_dir`, so a reboot clears it together with the switch's own counters.
+"""
 
 
 class Switch:
-    """Open vSwitch's database and bridges, and a replica of the bridges' flows.
+    """The OVSDB and OpenFlow connections to Open vSwitch, with a local copy of the installed flows.
 
-    The flows of owned bridges are read as soon as the database answers, unless `hand_over` comes first.
+    As soon as OVSDB is connected, this class prefetches the flows of the bridges that vswitchctl owns. The
+    prefetch is skipped if `hand_over` has already been called.
     """
 
     def __init__(self, settings: Settings, *, served: bool = True) -> None:
-        """served: False for a clean-up, which reads no flows ahead, records no events, answers no packets."""
+        """Open the connections to Open vSwitch.
+
+        Pass `served=False` for a clean-up. The object then does not prefetch flows, record events or handle
+        packet-in messages.
+        """
         self._served = served
         self.place = OvsPlace(settings)
         self.instruments, self.recorder = Instruments(), Recorder(Journal())
         self.answer: Answer | None = None
-        """The packet-in handler. Without one packet-ins are dropped, as without a daemon."""
+        """The handler for packet-in messages. While the handler is None, the messages are dropped."""
         self._on_change: Callable[[str | None], None] | None = None
         self._lock = Lock()
-        with self._lock:  # its first event waits for all that follows
+        # The lock delays the first OVSDB change callback until all attributes below are set.
+        with self._lock:
             self.ovs = OvsdbDriver(
                 self.place.remote,
                 on_change=self._database_changed,
@@ -59,16 +68,18 @@ class Switch:
             self.replica = FlowReplica(self.openflow)
 
     def hand_over(self, on_change: Callable[[str | None], None]) -> None:
-        """Leave the replica to the loop's thread, and call this after changes: with the bridge of flows.
+        """Pass control of the local copy of the flows to the thread of the reconcile loop.
 
-        Earlier changes need no call, for the loop's first pass looks at everything.
+        From now on, `on_change` is called with a bridge name after a flow change, and with None after an
+        OVSDB change. Earlier changes need no callback, because the first reconcile pass checks everything.
         """
         with self._lock:
             self._on_change = on_change
 
     def close(self) -> None:
-        """End all connections and their threads."""
-        self.hand_over(lambda bridge: None)  # a start that failed would read ahead yet
+        """Close the connections to Open vSwitch, and stop their threads."""
+        # Disable the flow prefetch, which could otherwise still begin if the daemon failed to start.
+        self.hand_over(lambda bridge: None)
         self.openflow.close()
         self.ovs.close()
 
@@ -76,7 +87,8 @@ class Switch:
         with self._lock:
             on_change = self._on_change
             if on_change is None and self._served and self.ovs.connected:
-                with suppress(RetryableError):  # the loop tries it again, and reports the error
+                # If the prefetch fails, the reconcile loop reads the flows again and reports the error.
+                with suppress(RetryableError):
                     self.replica.read_ahead(list(self.ovs.read().owned.bridges))
         if on_change is not None:
             on_change(None)
@@ -92,7 +104,7 @@ class Switch:
 
 @contextmanager
 def opened(settings: Settings) -> Iterator[Switch]:
-    """Set up this process as the host's only daemon, and open the connections."""
+    """Set up this process as the host's only daemon, and connect to Open vSwitch."""
     process.set_up(settings)
     with single_instance(), closing(Switch(settings)) as switch:
         yield switch
