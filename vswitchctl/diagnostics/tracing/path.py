@@ -65,9 +65,10 @@ Command = tuple[str, ...]
 """A `Command` holds the name and the arguments of a command to ovs-vswitchd."""
 
 MAX_TRACES = 256
-"""At most this many trace commands are run for one packet.
+MAX_TRACES_PER_PORT = 4
+"""One packet may use `MAX_TRACES` trace commands, plus `MAX_TRACES_PER_PORT` for each known port.
 
-A packet that is flooded to 200 ports needs about 200 commands if each port uses conntrack.
+A flood needs a command for each port that uses conntrack. The limit ends the trace of a forwarding loop.
 """
 
 VID_PRESENT = 0x1000
@@ -87,6 +88,16 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
         for lookup in walk.asked
         if lookup.zone in walk.commits or lookup.state in (ESTABLISHED, REPLY)
     }
+
+
+class TraceCutOff(UserError):
+    """A trace reached its limit of commands before all branches of the path had ended."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "cannot trace the packet to the end of its path: the packet is probably in a forwarding loop",
+            "check the bridges for flows that vswitchctl did not install",
+        )
 
 
 class _Todo(NamedTuple):
@@ -148,12 +159,14 @@ class Walker:
         """
         fields = {**self._packet.fields, "in_port": str(port)}
         self._todo.append(_Todo(bridge, flow_text(fields), None, -1))
-        for _ in range(MAX_TRACES):
-            if not self._todo:
-                break
+        traces = 0
+        # The number of known ports grows when the packet reaches another host.
+        while self._todo and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
+            traces += 1
             todo = self._todo.popleft()
             self._require_near(todo.bridge)
             self._take(todo, (yield _command(todo)))
+        self._walk.is_cut_off = bool(self._todo)
         if self._untranslated is not None:
             self._walk.arrive(*self._untranslated)
         return self._walk

@@ -31,7 +31,7 @@ from vswitchctl.diagnostics.tracing.packet import (
     group_mac,
     in_network,
 )
-from vswitchctl.diagnostics.tracing.path import Appctl, Walker, reply_states
+from vswitchctl.diagnostics.tracing.path import Appctl, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
@@ -225,6 +225,8 @@ def _way(
     zone_states, translations = (reply_states(answered), answered.translations) if answered else ({}, ())
     walker = Walker(hosts.appctl, hosts.names, packet, zone_states, told, cross, translations)
     walk = walker.from_port(source.bridge, source.port)
+    if walk.is_cut_off and walk.reached.keys().isdisjoint(goal.wanted):
+        raise TraceCutOff
     judge = Judge(hosts.names, hosts.owners)
     if not goal.end and not goal.anything:
         goal, to = _address_goal(walk, source, goal, to)

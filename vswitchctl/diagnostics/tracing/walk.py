@@ -63,6 +63,8 @@ class Walk:
     the output port of a mirror for each step at which such a port drops the packet.
 
     `outputs` has the port, the VLAN tag and the VNI for each step that sends the packet out of a bridge.
+
+    `is_cut_off` is true if some branches were not traced. The packet may then reach more ends than `reached`.
     """
 
     steps: list[TraceStep] = field(default_factory=list)
@@ -79,6 +81,7 @@ class Walk:
     unresolved: list[str] = field(default_factory=list)
     mirror_ports: dict[int, str] = field(default_factory=dict)
     outputs: dict[int, Output] = field(default_factory=dict)
+    is_cut_off: bool = False
 
     def way_to(self, step: int) -> list[int]:
         """Return the indexes of the steps from the start of the path to `step`, in order."""

@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import answer_mac
-from vswitchctl.diagnostics.tracing.path import Command, Walker, reply_states
+from vswitchctl.diagnostics.tracing.path import Command, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
@@ -310,13 +310,13 @@ class _Proof:
         self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
 
     def _counted(self, source: str, following: Following[bool], questions: int = 1) -> Following[bool]:
-        """Run a trace, and count it as incomplete if a host on the path is unavailable.
+        """Run a trace, and count it as incomplete if it is cut off or a host on the path is unavailable.
 
         The packet of an incomplete trace might reach any tenant.
         """
         try:
             return (yield from following)
-        except HostUnavailable:
+        except (HostUnavailable, TraceCutOff):
             self._beyond += questions
             self.isolation.lose(source)
             raise
@@ -343,7 +343,7 @@ class _Proof:
         for packet in floods(source):
             try:
                 yield from self._follow(source, None, packet)
-            except HostUnavailable as error:
+            except (HostUnavailable, TraceCutOff) as error:
                 host_error = error
         if host_error is not None:
             raise host_error
@@ -411,7 +411,7 @@ class _Proof:
         """Trace every branch of a packet's path to its end.
 
         If the packet is a reply, `request` is the path of the request. Raise HostUnavailable if a branch
-        leads to a host that cannot be queried.
+        leads to a host that cannot be queried, and TraceCutOff if a branch does not end.
         """
         host_errors: list[HostUnavailable] = []
 
@@ -432,6 +432,8 @@ class _Proof:
         self.mirror_ports.update(walk.mirror_ports.values())
         if source.is_end:
             self.isolation.note(source.end, to, packet, walk)
+        if walk.is_cut_off:
+            raise TraceCutOff
         # If the packet has passed NAT and reached its destination, an unavailable standby host does not
         # matter.
         if host_errors and not (walk.translations and walk.reached.keys() == {to}):

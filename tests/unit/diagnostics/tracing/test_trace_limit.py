@@ -1,0 +1,47 @@
+"""The limit on trace commands ends a loop, but not a large flood."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from tests.support.samples.separate_acls import lan
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.path import Walker
+from vswitchctl.diagnostics.verification.batches import trace_in_batches
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
+from vswitchctl.diagnostics.verification.proof import _Proof
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.resources import PortKey
+from vswitchctl.pipeline.trace_text import Fork, Traced
+
+
+@pytest.fixture(autouse=True)
+def forking_switch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Read the output of a trace command as the number of branches that enter conntrack."""
+
+    def parse(text: str) -> Traced:
+        return Traced("", "", (), (), (Fork("br", 1, "ip", 0),) * int(text), frozenset(), None, "")
+
+    monkeypatch.setattr("vswitchctl.diagnostics.tracing.path.parse_trace", parse)
+
+
+def test_a_flood_to_thousands_of_ports_is_traced_whole() -> None:
+    names = HostNames({}, {}, dict.fromkeys(PortKey("br", f"p{number}") for number in range(3000)), {})
+    outputs = iter(["3000", *["0"] * 3000])
+    walk = Walker(lambda *_: next(outputs), names, Packet({}), {}).from_port("br", 1)
+    assert not list(outputs)
+    assert not walk.is_cut_off
+
+
+def test_a_loop_does_not_prove_isolation() -> None:
+    matrix = ExpectedMatrix(lan())
+    proof = _Proof(Mock(), Mock(names=HostNames({}, {}, {}, {})), Stored(lan(), 1, {}), matrix)
+    trace = proof._counted("a:i", proof._follow(Mock(end="a:i", bridge="br", port=1), None, Packet({})))
+    errors: list[Exception] = []
+    assert list(trace_in_batches([trace], lambda _: ["1"], errors.append)) == [None]
+    assert "forwarding loop" in str(errors[0])
+    isolation = proof.isolation._view(matrix.endpoints["a:i"].tenant, "other", 0)
+    assert (isolation.status, isolation.lost) == ("unproven", 1)
