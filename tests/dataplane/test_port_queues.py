@@ -15,7 +15,7 @@ from tests.support.switch.instances import HostNamespace, Ovs
 from tests.support.switch.ovs_changes import WatchedDriver, add, change, port, remove
 from vswitchctl.drivers.ovsdb.select import select
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec
-from vswitchctl.model.state.resources import Owner, PortKey
+from vswitchctl.model.state.resources import Owner, PortKey, VifMarks
 
 WAIT = 60.0
 
@@ -135,3 +135,17 @@ def test_a_port_with_a_qos_of_others_gets_no_queues_and_is_named(ovs: Ovs, drive
     )
     assert ovs.vsctl("get", "port", "p2", "qos") == theirs
     assert driver.read().owned.ports[key] == found
+
+
+def test_a_vm_port_with_a_foreign_qos_stays_on_its_bridge(ovs: Ovs, driver: WatchedDriver) -> None:
+    mac = "52:54:00:00:00:01"
+    ovs.vsctl(
+        *("add-br", "theirs", "--", "set", "bridge", "theirs", "datapath_type=netdev"),
+        *("--", "add-port", "theirs", "p2-p", "qos=@q", "--", "--id=@q", "create", "qos", "type=linux-sfq"),
+        *("--", "set", "interface", "p2-p", f'external_ids:attached-mac="{mac}"'),
+    )
+    driver.read_until(lambda state: "theirs" in repr(state))
+    spec = replace(port("p2-p"), queues=QueuesSpec(10**7), vif=VifMarks("nic", mac, "id", "vm", "theirs"))
+    (failure,) = driver.apply([add(PortKey("br-a", "p2-p"), spec)])
+    assert "has a QoS record" in failure.message
+    assert ovs.vsctl("port-to-br", "p2-p").strip() == "theirs"

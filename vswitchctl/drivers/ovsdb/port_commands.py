@@ -52,6 +52,7 @@ class SetPortCommand(ChangeCommand):
             return
         row, bridge = rows.ports[key.name]
         if spec.vif is not None and mark(row) is None and key.bridge in rows.bridges:
+            _require_own_qos(row, spec)  # A later refusal would not undo the move.
             adopt(row, spec, bridge, rows.bridges[key.bridge])
             bridge = rows.bridges[key.bridge]
             rows.ports[key.name] = (row, bridge)
