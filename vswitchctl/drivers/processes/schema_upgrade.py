@@ -6,12 +6,15 @@ A new minor version only adds tables and columns, so older daemons keep working 
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from pathlib import Path
 
-from vswitchctl.drivers.processes.database_access import grant_roles
+from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, grant_roles
 from vswitchctl.drivers.processes.database_copy import DATABASE, ask, read_rows, read_schema, write_file
 from vswitchctl.drivers.processes.database_file import numbers
-from vswitchctl.errors import UserError
+from vswitchctl.errors import Unreachable, UserError
+
+ROLE_CHECK_TIMEOUT = 2.0
 
 
 def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str]:
@@ -48,4 +51,18 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
             if read_schema(remote, DATABASE).get("version") != wanted:
                 raise
         grant_roles(remote)
+    elif current == wanted:
+        # A cluster member must be able to start without a majority. The next start repeats the check.
+        with suppress(Unreachable, UserError):
+            _complete_roles(remote)
     return current, wanted
+
+
+def _complete_roles(remote: str) -> None:
+    """Write the RBAC role again if an interrupted upgrade has left it without the newer tables."""
+    select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
+    results = ask(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
+    tables = {row["table"] for row in results[0].get("rows", ())}
+    # A database without any permissions gets the role when it becomes a cluster.
+    if tables and HOST_MAY_WRITE.keys() - tables:
+        grant_roles(remote)
