@@ -5,6 +5,8 @@ The parsed headers are passed on to Open vSwitch, so the parser rejects every un
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from vswitchctl.diagnostics.flows.would_match import ALIASES, PROTOCOLS, KnownFields, known_fields
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline.fields import FIELDS
@@ -21,6 +23,7 @@ MAX_TEXT_LENGTH = 4096
 
 _SIX = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
 _WORDS = {(str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number}
+_PORT_FIELDS = {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")}
 _INNER = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
 """Fields with these prefixes are switch metadata, not packet headers."""
 
@@ -34,7 +37,11 @@ def headers_of(text: str) -> Headers:
     for word in words:
         if word not in protocols:
             name, _, value = word.partition("=")
-            headers[_named(name, value, protocols)] = value
+            name = _named(name, value, protocols)
+            if name in _PORT_FIELDS:
+                with suppress(ValueError):
+                    value = str(int(value, 0))  # Conntrack prints ports in decimal.
+            headers[name] = value
     return _with_word(headers)
 
 

@@ -117,3 +117,7 @@ def test_neighbour_discovery_has_one_of_the_printed_options(kind: int, source: s
     packet = known_of(headers(printed))
     assert compatible(packet, known_fields([f"icmp6,icmpv6_type={kind}"]))
     assert not compatible(packet, known_fields([f"icmp6,icmpv6_type={271 - kind}"]))
+
+
+def test_a_hexadecimal_port_becomes_decimal() -> None:
+    assert headers_of("tcp,tcp_dst=0x50") == {"tcp": "", "tcp_dst": "80"}
