@@ -91,6 +91,8 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 
     Return None if the line describes another connection or has no translation.
     """
+    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in _PORTED):
+        return None
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
     source, destination = _end(fields, "src"), _end(fields, "dst")
     for direction, opposite in (("orig", "reply"), ("reply", "orig")):

@@ -199,3 +199,8 @@ def test_a_trace_translates_as_conntrack_does() -> None:
     )
     assert new == Translation(1, "src", ("10.1.0.11", "50000"), ("198.51.100.10", "50000"), is_new=True)
     assert flow_translation(["ct(table=57,nat)"], asked, 1) is None
+
+
+def test_a_trace_ignores_the_connection_of_another_protocol() -> None:
+    fields = {"udp": "", "nw_src": "10.1.0.11", "nw_dst": "203.0.113.5", "udp_src": "50000", "udp_dst": "443"}
+    assert entry_translation(ENTRY, fields, 1) is None
