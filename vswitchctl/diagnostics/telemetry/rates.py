@@ -43,7 +43,7 @@ class CounterReads:
         with self._lock:
             for obsolete_bridge in self._last.keys() - set(requested):
                 self._last.pop(obsolete_bridge)
-                self._turns.pop(obsolete_bridge)
+                self._turns.pop(obsolete_bridge, None)
             locks = {bridge: self._turns[bridge] for bridge in requested}
         all_counts = {}
         for bridge, lock in locks.items():

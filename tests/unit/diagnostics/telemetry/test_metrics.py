@@ -246,3 +246,14 @@ def test_names_follow_the_conventions_of_prometheus() -> None:
         assert family.name.endswith("_total") == (family.kind == "counter")
         assert not re.search(r"_(ms|milliseconds|kb|bits)(_|$)", family.name)
         assert family.kind != "histogram" or family.name.endswith("_seconds")
+
+
+def test_a_bridge_may_be_removed_during_a_read() -> None:
+    def counters(_: str) -> BridgeCounts:
+        reads([])
+        return BridgeCounts(moment=100.0)
+
+    reads = CounterReads(counters, lambda: 100.0)
+    reads(["a"])
+    reads(["a"], not_before=101.0)
+    assert reads([]) == {}
