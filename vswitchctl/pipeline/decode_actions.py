@@ -33,7 +33,7 @@ def _action(action: bytes, complete: bool) -> str:
         if kind == 0xFFFF and complete and unpack_from(">I", action, 4)[0] == NICIRA:
             decode = _NICIRA.get(unpack_from(">H", action, 8)[0])
         return decode(action) if decode else f"action:0x{action.hex()}"
-    except (StructError, KeyError):
+    except (StructError, KeyError, ValueError):
         return f"action:0x{action.hex()}"
 
 

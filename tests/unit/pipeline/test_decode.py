@@ -12,6 +12,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action
 from vswitchctl.pipeline.cookies import LEARNED_RULE, MAGIC
 from vswitchctl.pipeline.decode import describe, ofctl_text
+from vswitchctl.pipeline.decode_actions import actions_text
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT, REGISTERS
 from vswitchctl.pipeline.tables import CT_TO, L2_LEARNED, L2_LEARNING, L2_LOOKUP, Table
@@ -138,3 +139,8 @@ def test_no_action_makes_it_raise(head: bytes, rest: bytes, length: int) -> None
 def test_no_match_makes_it_raise(header: int, low: int, rest: bytes) -> None:
     key = bytes(3) + (header | low).to_bytes(4, "big") + rest
     assert describe(Flow(key, bytes(14))).match_text
+
+
+def test_a_nat_action_without_its_address_is_shown_in_hexadecimal() -> None:
+    action = "ffff0010000023200024000000010001"
+    assert actions_text(bytes.fromhex(action)) == f"action:0x{action}"
