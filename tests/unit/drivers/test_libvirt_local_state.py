@@ -122,3 +122,9 @@ def test_the_state_of_a_tpm_is_kept_also_where_the_other_host_shares_it(devices:
     migrated.undefineFlags = flags.append
     assert undefine(migrated, "db", ()) == []
     assert bool(flags[0] & libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM) is kept
+
+
+def test_a_mount_point_may_have_spaces_and_non_ascii_characters(tmp_path: Path) -> None:
+    mounts = tmp_path / "mounts"
+    mounts.write_text("server:/vms /mnt/büro\\040vms nfs4 rw 0 0\n", encoding="utf-8")
+    assert is_shared("/mnt/büro vms/disk.qcow2", mounts)

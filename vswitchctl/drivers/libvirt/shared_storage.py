@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 from typing import Final
 
@@ -27,11 +28,7 @@ def is_shared(path: str, mounts: Path = MOUNTS) -> bool:
     kind, longest = "", -1
     for line in mounts.read_text(encoding="utf-8", errors="surrogateescape").splitlines():
         _, mount_point, mount_type, *_ = line.split(" ")
-        mount_point = (
-            mount_point.encode("utf-8", "surrogateescape").decode("unicode_escape")
-            if "\\" in mount_point
-            else mount_point
-        )
+        mount_point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), mount_point)
         inside = real_path == mount_point or real_path.startswith(mount_point.rstrip("/") + "/")
         # A later mount hides an earlier mount at the same mount point.
         if inside and len(mount_point) >= longest:
