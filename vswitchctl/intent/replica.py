@@ -88,10 +88,9 @@ class Replica:
 
         This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        # This method reads the cache `_intent` before the flag `unread`. Meanwhile, `_refreshed` may reset
-        # both attributes in another thread.
-        intent = self._intent
-        return None if self._idl.unread else intent
+        # In another thread, `_refreshed` clears the cache `_intent` before it resets the flag `unread`. This
+        # method must therefore read the flag first.
+        return None if self._idl.unread else self._intent
 
     def intent(self) -> Mapping[str, Stored]:
         """Return all topologies by name.
