@@ -143,6 +143,7 @@ class ZoneLimiter(Worker, Watcher):
         self._shared, self._due = None, now + LOOK_SECONDS
         tenants = {zone: user.tenant for zone, user in users.items()}
         routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
+        full: dict[Owner, int] = {}
         for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
             limits = ZoneLimits(datapath, self._appctl)
             try:
@@ -160,7 +161,8 @@ class ZoneLimiter(Worker, Watcher):
                         extra={"bridge": bridge},
                     )
             else:
-                self._tell({users[zone].owner: count.most for zone, count in counts.items() if count.full})
+                full |= {users[zone].owner: count.most for zone, count in counts.items() if count.full}
+        self._tell(full)
         self._shared = users
         return LOOK_SECONDS
 

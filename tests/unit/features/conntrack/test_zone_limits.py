@@ -119,3 +119,16 @@ def test_limits_are_read_again_for_other_interfaces_or_a_new_switch_and_not_for_
     assert reads(PassChanges(flows=[("br", Delta({}, {}, {}))]))
     stored = replace(stored, zones={"a:i": 1, "b:i": 2})
     assert reads(PassChanges())
+
+
+def test_a_full_zone_is_reported_once_with_two_datapaths(caplog: pytest.LogCaptureFixture) -> None:
+    bridges = {kind: SimpleNamespace(datapath_type=kind, far=False) for kind in ("netdev", "system")}
+    last = SimpleNamespace(desired=SimpleNamespace(ovs=SimpleNamespace(bridges=bridges)))
+    loop = SimpleNamespace(host="hv1", snapshot=lambda: Snapshot(last))
+    watcher = ZoneLimiter(lambda: {"lan": Stored(lan(), 1, {}, zones={"a:i": 1})}, loop, lambda *_: "")
+    counts = [{1: SimpleNamespace(most=5, full=True)}, {}] * 2
+    watcher._share = lambda *_: counts.pop(0)
+    for _ in range(2):
+        watcher._due = 0.0
+        watcher._look()
+    assert caplog.text.count("has reached its limit") == 1
