@@ -87,7 +87,9 @@ def rescued(work: Work, doomed: Mapping[LinkPlace, Change | None]) -> dict[LinkP
         place.link.index for place in doomed if place.namespace == ROOT and place.link.kind == "veth"
     }
     deleted_indexes |= {
-        root_devices.by_index[index].peer for index in deleted_indexes if index in root_devices.by_index
+        root_devices.by_index[index].peer
+        for index in deleted_indexes
+        if index in root_devices.by_index and root_devices.by_index[index].peer_nsid is None
     }
     ports = {
         root_devices.by_index[index].name: index
@@ -104,7 +106,11 @@ def rescued(work: Work, doomed: Mapping[LinkPlace, Change | None]) -> dict[LinkP
         _move(work, change, port, device)
         if not any(work.good([change])):
             retained_indexes |= {port.index, port.peer}
-    return {place: change for place, change in doomed.items() if place.link.index not in retained_indexes}
+    return {
+        place: change
+        for place, change in doomed.items()
+        if place.namespace != ROOT or place.link.index not in retained_indexes
+    }
 
 
 def _move(work: Work, change: Change, source: Link, target: Link) -> None:
