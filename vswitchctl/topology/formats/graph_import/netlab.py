@@ -86,7 +86,7 @@ def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
     groups = data.get("groups")
     if not isinstance(groups, MarkedDict):
         return
-    node_names = set(nodes) if isinstance(nodes, MarkedDict) else set(map(str, nodes or ()))
+    node_names = {str(node.get("name") if isinstance(node, MarkedDict) else node) for node in nodes or ()}
     for group in groups:
         if deep(groups, "_auto_create") is True or deep(groups[group], "_auto_create") is True:
             for member in _members(groups[group]):
