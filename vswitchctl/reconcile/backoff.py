@@ -15,6 +15,9 @@ from vswitchctl.model.state.resources import Owner
 FIRST, LONGEST = 0.5, 30.0
 """The delay between retries starts at FIRST seconds, and doubles up to LONGEST seconds."""
 
+MAX_DOUBLINGS = 32
+"""The exponent is limited, because a float overflows after 1,023 doublings."""
+
 
 @dataclass(slots=True)
 class BackOff:
@@ -26,7 +29,7 @@ class BackOff:
     def failed(self, owner: Owner, now: float) -> None:
         tries = self._tries.get(owner, 0)
         self._tries[owner] = tries + 1
-        self._due[owner] = now + min(LONGEST, FIRST * 2.0**tries)
+        self._due[owner] = now + min(LONGEST, FIRST * 2.0 ** min(tries, MAX_DOUBLINGS))
 
     def succeeded(self, owner: Owner) -> None:
         self._tries.pop(owner, None)
