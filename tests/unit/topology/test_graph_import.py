@@ -351,3 +351,13 @@ def test_any_graph_becomes_a_valid_topology(
     found = topology(tmp_path_factory.mktemp("graph"), text)
     drawn = nx.Graph([(a, b) for a, b, _ in edges if a != b])
     assert len(found.nodes) - len(labels) == len(found.links) - drawn.number_of_edges()
+
+
+def test_a_listed_netlab_node_keeps_its_role_in_an_auto_created_group(tmp_path: Path) -> None:
+    text = """\
+defaults.device: eos
+nodes: [{name: h, role: host}, s]
+groups: {_auto_create: true, g: {members: [h]}}
+links: [h-s]
+"""
+    assert isinstance(topology(tmp_path, text).nodes["h"], Namespace)
