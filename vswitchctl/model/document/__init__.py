@@ -1,1 +1,1 @@
-"""The keys of the topology file."""
+"""The pydantic models that define the keys of the topology file."""

@@ -1,4 +1,4 @@
-"""ACLs (access control lists): rules, and groups that they name. Frozen pydantic models, no I/O."""
+"""The models of access control list (ACL) rules, and of the groups that the rules refer to."""
 
 from __future__ import annotations
 
@@ -17,21 +17,30 @@ from vswitchctl.model.document.value_types import (
 )
 
 MAX_RULES, MAX_ACLS = 1000, 32
-"""Rules of an ACL and ACLs of an interface: each rule has an OpenFlow priority (16 bits) of its own."""
+"""The maximum number of rules per ACL, and the maximum number of ACLs per interface.
+
+The limits exist because each rule needs its own OpenFlow priority, and a priority has only 16 bits.
+"""
 
 PROTOCOLS = ("any", "tcp", "udp", "sctp", "icmp", "icmpv6")
 PORT_PROTOCOLS = ("tcp", "udp", "sctp")
 NUMBERED = {6: "tcp", 17: "udp", 132: "sctp"}
-"""IANA protocol numbers of those with ports."""
+"""The names of the IP protocols that use ports, indexed by IANA protocol number."""
 ICMP_PROTOCOLS = ("icmp", "icmpv6")
 
 LINK_TYPES = (130, 131, 132, 133, 134, 135, 136, 143)
-"""ICMPv6 types exempt from ACLs, for no link works without them (RFC 4890 section 4.4.1): multicast listeners
-(RFC 2710, 3810), router and neighbour discovery (RFC 4861)."""
+"""The ICMPv6 types that are exempt from ACLs, because an IPv6 link cannot work without them.
+
+The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to router and neighbour discovery
+(RFC 4861). See RFC 4890 section 4.4.1.
+"""
 
 UNFOLLOWED = {1: (9, 10, 17, 18), 58: (139, 140)}
-"""IP protocol -> harmless ICMP types outside of connections: router discovery (RFC 1256), address masks (RFC
-950), node information (RFC 4620). Conntrack calls them invalid."""
+"""The harmless ICMP types that conntrack treats as invalid, indexed by IP protocol number.
+
+Messages of these types belong to no connection. The types are used for router discovery (RFC 1256), address
+masks (RFC 950) and node information (RFC 4620).
+"""
 
 
 PORT_MEANT = (
@@ -63,7 +72,7 @@ def _protocol(value: Any) -> int | str:
 
 
 def _peer(value: Any) -> Any:
-    """A text is an address, or 'any'."""
+    """Expand the short form of an ACL peer (an IP address, a subnet or 'any') to a mapping."""
     if isinstance(value, list | tuple):
         raise ValueError(
             "a rule can have only one peer; write a separate rule for each peer, or put the peers into "
@@ -148,16 +157,24 @@ class Peer(BaseModel):
 
     @property
     def named(self) -> dict[str, str]:
-        """What is given: nothing for any peer, else one key and its value."""
-        given = {"cidr": self.cidr, "network": self.network, "group": self.group, "interface": self.interface}
-        given["portgroup"] = self.portgroup
-        return {name: value for name, value in given.items() if value is not None}
+        """Return the peer's keys that are set, with their values. An empty result means any peer."""
+        values_by_key = {
+            "cidr": self.cidr,
+            "network": self.network,
+            "group": self.group,
+            "interface": self.interface,
+        }
+        values_by_key["portgroup"] = self.portgroup
+        return {name: value for name, value in values_by_key.items() if value is not None}
 
 
 AnyPeer = Annotated[Peer, BeforeValidator(_peer)]
 
 MAX_LOG_RATE = 1000
-"""Maximum rate of a rule's log, in lines a second: as many packets as a bridge punts for a tenant."""
+"""The maximum log rate of an ACL rule, in lines per second.
+
+The limit equals the number of packets per second that a bridge sends to the daemon for one tenant.
+"""
 
 
 class Log(BaseModel):
@@ -265,20 +282,20 @@ class RuleBase(BaseModel):
                 "the rule has 'icmp_type', but the protocol is not ICMP; set 'protocol' to "
                 f"{_or(ICMP_PROTOCOLS)}"
             )
-        wrong = "to" if self.direction == "in" else "from"
-        if getattr(self, wrong).named:
-            right = "from" if self.direction == "in" else "to"
+        forbidden_key = "to" if self.direction == "in" else "from"
+        if getattr(self, forbidden_key).named:
+            peer_key = "from" if self.direction == "in" else "to"
             raise ValueError(
-                f"the key '{wrong}' is not allowed in a rule with direction '{self.direction}'; name "
-                f"the peer with the key '{right}'"
+                f"the key '{forbidden_key}' is not allowed in a rule with direction '{self.direction}'; name "
+                f"the peer with the key '{peer_key}'"
             )
         return self
 
     @property
     def peer(self) -> Peer:
-        """The other side of the rule: the source of what comes in, the destination of what goes out."""
-        found: Peer = getattr(self, "from" if self.direction == "in" else "to")
-        return found
+        """Return the source of an inbound rule, or the destination of an outbound rule."""
+        peer: Peer = getattr(self, "from" if self.direction == "in" else "to")
+        return peer
 
 
 def _or(names: tuple[str, ...]) -> str:
@@ -288,7 +305,7 @@ def _or(names: tuple[str, ...]) -> str:
 if TYPE_CHECKING:
     Rule = RuleBase
 else:
-    # 'from' is a keyword of Python, so no class statement can declare it.
+    # The model is created dynamically, because its field name 'from' is a Python keyword.
     Rule = create_model(
         "Rule",
         __base__=RuleBase,

@@ -1,4 +1,4 @@
-"""Ranges of addresses as people write them: '10.1.0.100-10.1.0.199', '10.1.0.100-199', '10.1.0.128/25'."""
+"""Parse IP address ranges such as '10.1.0.100-10.1.0.199', '10.1.0.100-199' and '10.1.0.128/25'."""
 
 from __future__ import annotations
 
@@ -12,11 +12,14 @@ AnyAddress = IPv4Address | IPv6Address
 _EXAMPLE: Final = "10.1.0.100-10.1.0.199"
 _KEYS: Final = (("start", "end"), ("first", "last"), ("from", "to"))
 _BETWEEN: Final = re.compile(r"\s*(?:-|\u2013|\u2014|\.\.+|\bto\b)\s*", re.IGNORECASE)
-"""What stands between the first and the last address: a hyphen, a dash of a word processor, dots or 'to'."""
+"""Matches the separator in an address range: a hyphen, an en or em dash, dots, or the word 'to'."""
 
 
 def address_range(value: Any) -> str:
-    """Normalise a range to 'FIRST-LAST', or one address to itself. Raises ValueError with the remedy."""
+    """Normalise an address range to 'FIRST-LAST', or to a plain address if both bounds are equal.
+
+    An invalid range raises a ValueError whose message shows the correct syntax.
+    """
     if isinstance(value, Mapping):
         ends = {str(key).lower(): str(end) for key, end in value.items()}
         value = next((f"{ends[a]}-{ends[b]}" for a, b in _KEYS if ends.keys() == {a, b}), None)
@@ -37,33 +40,37 @@ def _bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
     if "/" in text:
         subnet = ip_network(text)
         return subnet.network_address, subnet.broadcast_address
-    first, *others = _BETWEEN.split(text)
-    if len(others) > 1:
+    first, *remaining_parts = _BETWEEN.split(text)
+    if len(remaining_parts) > 1:
         raise ValueError(
-            f"the range '{text}' has {len(others) + 1} parts instead of a first and a last address"
+            f"the range '{text}' has {len(remaining_parts) + 1} parts instead of a first and a last address"
         )
     lower = ip_address(first)
-    return lower, ip_address(_whole(others[0], lower)) if others else lower
+    return lower, ip_address(_whole(remaining_parts[0], lower)) if remaining_parts else lower
 
 
 def _whole(last: str, first: AnyAddress) -> str:
-    """The last address of a range in full: '199' behind 10.1.0.100 is 10.1.0.199."""
+    """Expand the abbreviated last address of a range, such as '199' in '10.1.0.100-199'."""
     separator = "." if first.version == 4 else ":"
-    given = last.split(separator)
-    parts = str(first).split(separator)
-    if len(given) >= len(parts) or "" in given or (first.version == 6 and len(given) > 1):
+    last_parts = last.split(separator)
+    first_parts = str(first).split(separator)
+    if (
+        len(last_parts) >= len(first_parts)
+        or "" in last_parts
+        or (first.version == 6 and len(last_parts) > 1)
+    ):
         return last
-    return separator.join([*parts[: -len(given)], *given])
+    return separator.join([*first_parts[: -len(last_parts)], *last_parts])
 
 
 def bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
-    """First and last address of a range in the form of `address_range`."""
+    """Return the first and the last address of a range that `address_range` has normalised."""
     first, _, last = text.partition("-")
     return ip_address(first), ip_address(last or first)
 
 
 def one_range(ranges: tuple[str, ...]) -> tuple[str, ...]:
-    """Refuse two lone addresses: they may be the ends of a range, or a choice of two."""
+    """Reject a list of exactly two single addresses, because the user may have meant a range."""
     if len(ranges) == 2 and not any("-" in text for text in ranges):
         raise ValueError(
             "a list of two addresses does not include the addresses between them; for a range, write "

@@ -1,7 +1,8 @@
 """Declare a key of the topology file with `key()`, and read the declarations of a model.
 
-The storage of a key, its JSON Schema, its reference page, its error messages and the refusal of older hosts
-all follow from the declaration. See docs/design/topology-keys.md.
+The declaration determines how a key is stored, and provides the key's JSON Schema, reference page and error
+messages. The declaration also states which release the hosts need for the key. See
+docs/design/topology-keys.md.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ Model = type[BaseModel]
 
 @dataclass(frozen=True)
 class Quantity:
-    """The words for a number in an error message, such as 'an MTU'. Add it to a type with `Annotated`."""
+    """The noun and the unit that describe a numeric value in error messages, such as 'an MTU'.
+
+    Attach a `Quantity` to a type with `Annotated`.
+    """
 
     noun: str = "a number"
     unit: str = ""
@@ -82,10 +86,11 @@ def key(
 
 
 class DeclaredKey:
-    """The declaration of one key, together with the facts that follow from the key's type.
+    """The declaration of one key of the topology file, with properties derived from the key's type.
 
-    `containers` lists the mappings and lists around each value, from the outside inwards. `models` lists the
-    models that a value can have. For `dict[Name, tuple[Rule, ...]]`, they are `(dict, tuple)` and `(Rule,)`.
+    `containers` lists the container types in the type annotation, outermost first. `models` lists the
+    pydantic models in the annotation. For `dict[Name, tuple[Rule, ...]]`, `containers` is `(dict, tuple)` and
+    `models` is `(Rule,)`.
     """
 
     def __init__(self, name: str, field: FieldInfo) -> None:

@@ -1,4 +1,4 @@
-"""MAC addresses that are derived from names: of endpoints, gateways and next hops. Pure."""
+"""Derive stable MAC addresses for endpoints, gateways and next hops by hashing their names."""
 
 from __future__ import annotations
 
@@ -6,43 +6,52 @@ import hashlib
 from functools import lru_cache
 
 DERIVED = "02:"
-"""How they begin: locally administered and unicast (IEEE 802c: second-least bit of the first octet set)."""
+"""The prefix of all derived MAC addresses, which marks them as locally administered unicast.
+
+Only the second-least significant bit of the first byte is set (IEEE 802c).
+"""
 
 
 @lru_cache(maxsize=1 << 16)
 def derived_mac(topology: str, end: str) -> str:
-    """A stable MAC for an endpoint."""
+    """Return a stable MAC address that is derived from the names of a topology and an endpoint."""
     digest = hashlib.blake2b(f"{topology}/{end}".encode(), digest_size=5).digest()
     return DERIVED + digest.hex(":")
 
 
 def gateway_mac(topology: str, network: str) -> str:
-    """The MAC of a network's gateway, the same on every bridge. No end has a name with two colons."""
+    """Return the MAC address of a network's gateway, which is the same on every bridge.
+
+    The hashed name contains '::', so it cannot collide with the name of an endpoint.
+    """
     return derived_mac(topology, f"gateway::{network}")
 
 
 def service_mac(topology: str, network: str) -> str:
-    """The MAC of a network's DHCP and DNS service, the same on every bridge."""
+    """Return the MAC address of a network's DHCP and DNS service, which is the same on every bridge."""
     return derived_mac(topology, f"service::{network}")
 
 
 def lan_gateway_mac(topology: str, network: str, uplink: str) -> str:
-    """The MAC of a network's gateway on the physical LAN behind an uplink, another one for each host."""
+    """Return the MAC address that a network's gateway uses on the physical LAN behind an uplink.
+
+    The address is different on each host.
+    """
     return derived_mac(topology, f"gateway::{network}::{uplink}")
 
 
 def next_hop_mac(topology: str, network: str, address: str) -> str:
-    """The placeholder MAC of a next hop without a declared one."""
+    """Return a placeholder MAC address for a next hop whose MAC address the topology does not declare."""
     return derived_mac(topology, f"next-hop::{network}::{address}")
 
 
 def nat_host_mac(topology: str, network: str) -> str:
-    """The MAC on a physical LAN of the host that translates addresses to an outer network (source NAT)."""
+    """Return the MAC address at which a network's source NAT host is reached on the physical LAN."""
     return derived_mac(topology, f"nat-host::{network}")
 
 
 def nat_hop_mac(topology: str, router: str, address: str) -> str:
-    """The MAC of a next hop in packets of a router that have yet to be translated (NAT)."""
+    """Return the placeholder next-hop MAC address that marks routed packets as still needing NAT."""
     return derived_mac(topology, f"nat::{router}::{address}")
 
 
@@ -57,5 +66,8 @@ def vlan_probe_station(topology: str, uplink: str) -> int:
 
 
 def probe_target_mac(topology: str) -> str:
-    """Return the destination MAC address of loop probes. Nothing has this address, so switches flood them."""
+    """Return the destination MAC address of the frames that detect loops.
+
+    No device has this address, so switches flood the frames.
+    """
     return derived_mac(topology, "loop-probe")

@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Final
 
 IFNAME_MAX: Final = 15
-"""IFNAMSIZ - 1, linux/if.h: the longest device name."""
+"""The maximum length of a Linux device name (IFNAMSIZ - 1 in linux/if.h)."""
 
 
 @lru_cache(maxsize=1 << 16)
@@ -20,10 +20,13 @@ def device_name(topology: str, text: str, peer: str) -> str:
 
 
 def underlay_bridge(device: str) -> str:
-    """The name of the bridge that has a device towards other hosts as a port."""
+    """Return the name of the bridge for an underlay device, which carries the tunnels to other hosts."""
     return device_name("", "underlay", device)
 
 
 def service_end(network: str) -> str:
-    """What the port of a network's service leads to. No end has a name with two colons."""
+    """Return the endpoint name of a network's DHCP and DNS service.
+
+    The name contains '::', so it cannot collide with an endpoint from the topology file.
+    """
     return f"{network}::service"

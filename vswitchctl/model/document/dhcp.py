@@ -1,4 +1,4 @@
-"""DHCP, DNS and router advertisements of a network, as its key `dhcp` declares them. No I/O."""
+"""The models of a network's `dhcp` key, which configures DHCP, DNS and router advertisements."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from vswitchctl.model.document.lease_time import LeaseTime
 from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY, address, route_target, whole
 
 MAX_OPTIONS: Final = 64
-"""Maximum number of further DHCP options of a network or an interface."""
+"""The maximum number of custom DHCP options for a network or an interface."""
 
 OF_ADDRESSES: Final = frozenset((*range(3, 12), 41, 42, 44, 45, 48, 49, 65, *range(69, 77)))
-"""Options that are lists of addresses: RFC 2132."""
+"""The numbers of the DHCP options whose value is a list of IPv4 addresses (RFC 2132)."""
 
 _ADDRESSES: Final = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}( *, *[0-9]{1,3}(\.[0-9]{1,3}){3})*")
 _LABEL: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _PLAIN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
-"""What a text may have that is written into a configuration file: neither quotes, '#' nor a line's end."""
+"""Matches text that is safe in a dnsmasq configuration file: no quotes, '#' or line breaks."""
 
 
 def _ipv4(value: str) -> str:
@@ -56,7 +56,7 @@ def _number(value: Any) -> str:
 
 
 def _addressed(options: dict[str, str]) -> dict[str, str]:
-    """Refuse names in options that have addresses: dnsmasq would leave such an option out."""
+    """Reject host names in DHCP options that need IP addresses, because dnsmasq omits such options."""
     for number, value in options.items():
         if int(number) in OF_ADDRESSES and not _ADDRESSES.fullmatch(value):
             raise ValueError(
@@ -66,7 +66,7 @@ def _addressed(options: dict[str, str]) -> dict[str, str]:
 
 
 def _switched(value: Any) -> Any:
-    """`true` is the service as it is by default, `false` none."""
+    """Convert `dhcp: true` to the default DHCP settings, and `dhcp: false` to None."""
     return {True: {}, False: None}.get(value, value) if isinstance(value, bool) else value
 
 
@@ -196,4 +196,4 @@ class Dhcp(ClientDhcp):
 
 
 DhcpSwitch = Annotated[Dhcp | None, BeforeValidator(_switched)]
-"""`dhcp` of a network: true, false or a mapping."""
+"""The type of a network's `dhcp` key, which accepts true, false or a mapping of settings."""

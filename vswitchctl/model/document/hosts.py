@@ -1,4 +1,4 @@
-"""The keys of hosts and of static routes."""
+"""The models of hosts and static routes in the topology file."""
 
 from __future__ import annotations
 

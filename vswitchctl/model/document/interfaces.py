@@ -1,4 +1,4 @@
-"""The keys of interfaces and port groups."""
+"""The models of interfaces and port groups in the topology file."""
 
 from __future__ import annotations
 
@@ -54,10 +54,11 @@ class AllowedPair(Entity):
 
 
 class NicSettings(Entity):
-    """Declare a key here if both interfaces and port groups have the key.
+    """The base class for topology keys that both interfaces and port groups have.
 
-    A VM that joins a network by name gets the value of its port group. The older common keys, such as `acls`,
-    are in the two subclasses, because their descriptions, their order and their releases differ.
+    Declare new common keys in this class. A VM that joins a network through libvirt gets the values of its
+    port group. Older common keys, such as `acls`, are declared in each subclass, because their descriptions,
+    order and minimum releases differ.
     """
 
 
@@ -256,17 +257,20 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Read 'auto' among the addresses as `chosen`, which the addresses are added to once chosen."""
+        """Remove 'auto' from the `ip` list, and set the field `chosen` to request automatic addresses.
+
+        The automatic addresses are added to `chosen` later, when they are allocated.
+        """
         if not isinstance(data, Mapping) or "ip" not in data:
             return data
-        given = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)
-        addresses = [one for one in given if not is_auto(one)]
-        if len(addresses) == len(given):
+        entries = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)
+        addresses = [entry for entry in entries if not is_auto(entry)]
+        if len(addresses) == len(entries):
             return data
         return {**data, "ip": addresses, "chosen": data.get("chosen") or ()}
 
     @property
     def declared_ip(self) -> tuple[str, ...]:
-        """Its addresses without those that were chosen."""
+        """Return the IP addresses of the interface, except the automatically assigned addresses."""
         chosen = set(self.chosen or ())
         return tuple(text for text in self.ip if text not in chosen)

@@ -1,4 +1,4 @@
-"""The lease time of DHCP, as a topology file spells it."""
+"""Parse and normalise the DHCP lease times in a topology file."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pydantic import BeforeValidator
 DEFAULT_LEASE_TIME: Final = "1h"
 
 MIN_SECONDS: Final = 120
-"""dnsmasq silently raises a shorter lease time to two minutes (dnsmasq(8), --dhcp-range)."""
+"""The minimum lease time. dnsmasq silently raises shorter times (dnsmasq(8), --dhcp-range)."""
 
 MAX_SECONDS: Final = 365 * 86400
 
@@ -31,7 +31,7 @@ def parse_seconds(text: str) -> int | None:
 
 
 def lease_seconds(lease_time: str) -> int:
-    """Return the seconds of a validated lease time."""
+    """Convert a validated lease time, such as '10m', to seconds."""
     return int(lease_time[:-1]) * _UNITS[lease_time[-1]]
 
 

@@ -1,4 +1,4 @@
-"""The keys of links, and the names of their endpoints."""
+"""The model of a link in the topology file, and helpers for the names of links and endpoints."""
 
 from __future__ import annotations
 
@@ -49,16 +49,16 @@ class Link(Entity):
 
     @property
     def ways(self) -> tuple[tuple[str, str], tuple[str, str]]:
-        """Each end, with the other one."""
+        """Return the two ends of the link in both orders: (a, b) and (b, a)."""
         return self.ends, self.ends[::-1]
 
 
 def split_end(end: str) -> tuple[str, str]:
-    """'web1:eth0' -> ('web1', 'eth0'); 'br-a' -> ('br-a', '')."""
+    """Split 'web1:eth0' into node and interface. The interface is empty for a plain node name."""
     node, _, interface = end.partition(":")
     return node, interface
 
 
 def link_name(link: Link) -> str:
-    """The entity name of a link: its ends in order, so that swapping them changes nothing."""
+    """Return the name of a link, such as 'br-a--br-b'. The order of the link's ends does not matter."""
     return "--".join(sorted(link.ends))

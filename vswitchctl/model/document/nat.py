@@ -1,4 +1,4 @@
-"""Keys of a router that translate addresses (NAT): pools, floating addresses, port forwards. No I/O."""
+"""The models of a router's NAT settings: address pools, floating IPs and port forwards."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from vswitchctl.model.document.spellings import ANY_CASE, ONE_OR_MANY
 from vswitchctl.model.document.value_types import names_joined_vm
 
 MAX_POOL = 256
-"""Maximum number of addresses in a pool: each is a flow, and 64,512 connections to one server."""
+"""The maximum number of addresses in a NAT pool.
+
+Each address needs one flow, and supports 64,512 connections to the same server.
+"""
 
 _PORTS = re.compile(r"\s*(\d{1,5})\s*(?:-\s*(\d{1,5})\s*)?")
 
@@ -32,7 +35,7 @@ def _outer_address(value: str) -> str:
 
 
 def _pool(value: str) -> str:
-    """A range as `address_range` has it, of IPv4 addresses alone."""
+    """Normalise the address range of a NAT pool, and check that the range is IPv4 and not too large."""
     text = address_range(value)
     first, last = bounds(text)
     if first.version != 4:
@@ -43,13 +46,13 @@ def _pool(value: str) -> str:
 
 
 def _ports(value: object) -> object:
-    """8080 -> '8080'; '8000 - 8100' -> '8000-8100'."""
+    """Normalise a port or a port range to a string such as '8080' or '8000-8100'."""
     if isinstance(value, int) and not isinstance(value, bool):
         value = str(value)
-    found = _PORTS.fullmatch(value) if isinstance(value, str) else None
-    if found is None:
+    match = _PORTS.fullmatch(value) if isinstance(value, str) else None
+    if match is None:
         raise ValueError("a port must be a number or a range, e.g. 443 or '8000-8100'")
-    first, last = int(found[1]), int(found[2] or found[1])
+    first, last = int(match[1]), int(match[2] or match[1])
     if not 1 <= first <= last <= 65535:
         raise ValueError("ports must be between 1 and 65535, and a range must begin with the lower port")
     return str(first) if first == last else f"{first}-{last}"
@@ -105,13 +108,13 @@ class Forward(BaseModel):
 
     @property
     def ports(self) -> tuple[int, int]:
-        """The first and the last port."""
+        """Return the first and the last outside port of the port forward."""
         first, _, last = self.port.partition("-")
         return int(first), int(last or first)
 
 
 class Range(NamedTuple):
-    """Addresses from `first` to `last`, as integers."""
+    """An inclusive range of IPv4 addresses, with both bounds stored as integers."""
 
     first: int
     last: int
@@ -121,26 +124,27 @@ class Range(NamedTuple):
 
     @property
     def shares(self) -> int:
-        """Return the number of groups into which a pool divides the inside addresses, by their last bits.
+        """Return the number of buckets that are used to map inside addresses to NAT pool addresses.
 
-        If the size of the pool is not a power of two, more groups even out the use of its addresses.
+        The lowest bits of an inside address select its bucket. If the pool size is not a power of two,
+        additional buckets spread the load more evenly over the pool.
         """
         size = self.last - self.first + 1
         return size if size.bit_count() == 1 else min(MAX_POOL, 4 << size.bit_length())
 
     def paired_address(self, inside_address: int) -> int:
-        """Return the address of the pool that an inside address always uses."""
+        """Return the NAT pool address to which the given inside address is always translated."""
         return self.first + inside_address % self.shares % (self.last - self.first + 1)
 
     @property
     def prefixes(self) -> tuple[tuple[int, int], ...]:
-        """The same addresses as (address, prefix length)."""
+        """Return the CIDR prefixes that cover the address range, each as (address, prefix length)."""
         nets = summarize_address_range(IPv4Address(self.first), IPv4Address(self.last))
         return tuple((int(net.network_address), net.prefixlen) for net in nets)
 
 
 def pool_range(pool: str) -> Range:
-    """The addresses of a pool, as it is stored."""
+    """Convert the normalised text of a NAT pool ('FIRST-LAST' or one address) to a `Range`."""
     first, _, last = pool.partition("-")
     return Range(int(IPv4Address(first)), int(IPv4Address(last or first)))
 
@@ -154,7 +158,7 @@ class Helper(NamedTuple):
 
     @property
     def modules(self) -> tuple[str, str]:
-        """Return the modules that the helper needs on the kernel datapath."""
+        """Return the kernel modules that the conntrack helper needs on the kernel datapath."""
         return f"nf_conntrack_{self.name}", f"nf_nat_{self.name}"
 
 
@@ -165,17 +169,24 @@ HELPER_MARK_BIT = 7
 bits are defined in `model/state/conntrack.py`."""
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
-"""Numbers of a router's rules, in cookies: floating addresses, port forwards and source NAT, after routes."""
+"""The base rule numbers that identify floating IPs, port forwards and source NAT in flow cookies.
+
+A router's static routes use the numbers below `FLOATING_RULE`.
+"""
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
-"""That of the flow which drops new connections without a free port."""
+"""The rule number of the flow that drops new connections if source NAT has no free port."""
 
 INSIDE_SOURCE_RULE = SOURCE_RULE + 2
 """The rule number of the flows that drop packets from outside with an inside source address."""
 
 
 def rule_path(rule: int) -> str:
-    """The path of a router's rule below its entity: '3' of a route, 'floating/1', 'forwards/2'."""
+    """Convert a rule number from a flow cookie to the rule's path within the router's definition.
+
+    Examples are '3' for the third static route, 'floating/1' and 'forwards/2'. The path of source NAT is
+    empty.
+    """
     if rule >= SOURCE_RULE:
         return ""
     if rule >= FORWARD_RULE:
@@ -184,5 +195,8 @@ def rule_path(rule: int) -> str:
 
 
 def place_in_list(rule: int) -> int:
-    """The place of a router's rule in its list in the file, from 1; 0 of source NAT, which is no list."""
+    """Return the 1-based position of a route, floating IP or port forward in the router's list.
+
+    The result is 0 for source NAT, which is a single setting in the topology file.
+    """
     return int(rule_path(rule).rpartition("/")[2] or 0)

@@ -1,4 +1,4 @@
-"""The keys of tenants and networks."""
+"""The models of tenants and networks in the topology file."""
 
 from __future__ import annotations
 
@@ -33,16 +33,16 @@ from vswitchctl.model.document.value_types import (
 )
 
 MAC_AGEING = 300
-"""Seconds: IEEE 802.1Q 8.8.3, the recommended default."""
+"""The default ageing time of learned MAC addresses in seconds, as IEEE 802.1Q 8.8.3 recommends."""
 
 
 def _own_name(value: object) -> object:
-    """'true' stands for the network's own name, and 'false' for none."""
+    """Convert `libvirt: true` to `OWN_NAME` (use the network's name), and `libvirt: false` to None."""
     return (OWN_NAME if value else None) if isinstance(value, bool) else value
 
 
 OWN_NAME = "true"
-"""`libvirt` of a network that has its own name there."""
+"""The value of the `libvirt` key if a network has the same name in libvirt as in the topology."""
 
 LibvirtName = Annotated[
     Name | None,

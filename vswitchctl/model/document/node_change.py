@@ -41,7 +41,10 @@ class NodeDocument(BaseModel):
     )
 
     def file_form(self) -> dict[str, Any]:
-        """As plain data without defaults, with `ip: [auto]` as it was written."""
+        """Return the node document as plain data, in the form that a user writes in a file.
+
+        Default values are omitted, and automatically assigned addresses are replaced by 'auto'.
+        """
         data: dict[str, Any] = self.model_dump(mode="json", exclude_defaults=True)
         for interface in data["node"].get("interfaces", {}).values():
             chosen = interface.pop("chosen", None)
@@ -51,15 +54,16 @@ class NodeDocument(BaseModel):
 
 
 def is_of(link: Link, node: str) -> bool:
-    """Whether an end of the link is at an interface of the node."""
+    """Check whether the link is attached to an interface of the node."""
     a, b = link.ends
     return a.startswith(f"{node}:") or b.startswith(f"{node}:")
 
 
 def node_document(topology: Topology, name: str) -> NodeDocument | None:
-    """A node with its links, and the addresses that were chosen; None where there is none with interfaces.
+    """Return a document with a node, its links and its automatically assigned addresses.
 
-    Whether it is `standalone` follows from how it is written, so that is left out.
+    The result is None if the topology has no namespace or VM with this name. The `standalone` flag is
+    cleared, because the operation that stores the node determines this flag.
     """
     node = topology.nodes.get(name)
     if not isinstance(node, EndpointNode):
@@ -67,12 +71,16 @@ def node_document(topology: Topology, name: str) -> NodeDocument | None:
     return NodeDocument(
         node=node.model_copy(update={"standalone": False}),
         links=tuple(link for link in links_at(topology, name) if link.kind != "vlan"),
-        addresses={one: interface.chosen for one, interface in node.interfaces.items() if interface.chosen},
+        addresses={
+            interface_name: interface.chosen
+            for interface_name, interface in node.interfaces.items()
+            if interface.chosen
+        },
     )
 
 
 def links_at(topology: Topology, node: str) -> tuple[Link, ...]:
-    start = f"{node}:"
+    prefix = f"{node}:"
     return tuple(
-        link for link in topology.links if link.ends[0].startswith(start) or link.ends[1].startswith(start)
+        link for link in topology.links if link.ends[0].startswith(prefix) or link.ends[1].startswith(prefix)
     )

@@ -1,4 +1,4 @@
-"""The keys of each kind of node, such as bridges, namespaces, VMs and uplinks."""
+"""The models of the nodes in the topology file, such as bridges, namespaces, VMs and uplinks."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ from vswitchctl.model.document.value_types import (
 from vswitchctl.model.document.vlan_interfaces import nic_of
 
 UID_MAX = 2**32 - 2
-"""The highest user id: -1 stands for none, credentials(7)."""
+"""The highest valid user ID. The value 2**32 - 1 (-1) means no user; see credentials(7)."""
 
 
 class Placed(Entity):
-    """A node that is on one host."""
+    """The base class of the node kinds that are located on a single host."""
 
     host: Name | None = key(
         None,
@@ -104,7 +104,7 @@ class Bridge(Placed):
 
     @property
     def switch(self) -> str | None:
-        """The switch of another machine that it is a bridge of; None of a host's own."""
+        """Return the address of the remote switch that has this bridge, or None for a local bridge."""
         return self.ovsdb or self.openflow
 
 
@@ -192,12 +192,12 @@ class Vm(Placed):
 
     @property
     def nics(self) -> tuple[str, ...]:
-        """The MAC addresses that name its NICs, each once: one may have only VLAN interfaces."""
+        """Return the distinct MAC addresses of the VM's NICs, including NICs with only VLAN interfaces."""
         return tuple(dict.fromkeys(map(nic_of, self.interfaces)))
 
 
 def may_move(node: object) -> TypeGuard[Vm | Namespace]:
-    """Whether a node may be on another host than the one of its file."""
+    """Check whether the node can migrate to another host, as VMs and movable namespaces can."""
     return isinstance(node, Vm) or (isinstance(node, Namespace) and node.movable)
 
 
@@ -227,11 +227,11 @@ class Tun(Namespace):
 
 
 EndpointNode = Namespace | Vm
-"""Nodes with interfaces that are endpoints."""
+"""The node types that have interfaces for sending and receiving traffic: namespaces and VMs."""
 
 
 SEPARATE = "separate"
-"""`lan` of an uplink to a physical LAN that no other uplink leads to."""
+"""The value of an uplink's `lan` key if no other uplink is connected to the same physical LAN."""
 
 
 class Bond(BaseModel):
@@ -260,7 +260,7 @@ class Bond(BaseModel):
 
     @property
     def negotiates(self) -> str:
-        """'active', 'passive' or 'off': the part that it takes in LACP."""
+        """Return the effective LACP mode of the bond: 'active', 'passive' or 'off'."""
         return self.lacp or ("active" if self.mode == "balance-tcp" else "off")
 
 
@@ -269,7 +269,7 @@ def _device_or_bond(value: object) -> str:
 
 
 def _one_alone(value: str | tuple[str, ...]) -> str | tuple[str, ...]:
-    """A list of one interface is that interface."""
+    """Replace a list that contains only one device name with that name."""
     return value[0] if isinstance(value, tuple) and len(value) == 1 else value
 
 
@@ -344,7 +344,7 @@ class Uplink(Placed):
 
     @property
     def interfaces(self) -> tuple[str, ...]:
-        """Its devices: one, or the members of its bond."""
+        """Return the names of the uplink's network devices. Only a bonded uplink has several devices."""
         return (self.interface,) if isinstance(self.interface, str) else self.interface
 
     @property
@@ -413,7 +413,7 @@ class Lan(Entity):
 
 
 Spanning = Overlay | Lan
-"""Nodes that join hosts, and are on none."""
+"""The node types that span several hosts: overlays and physical LANs."""
 
 Node = Annotated[
     Bridge | LinuxBridge | Namespace | Tun | Vm | Uplink | Overlay | Lan, Field(discriminator="kind")
@@ -422,4 +422,4 @@ Node = Annotated[
 NODE_KINDS: Final[Mapping[str, type[BaseModel]]] = {
     get_args(model.model_fields["kind"].annotation)[0]: model for model in get_args(get_args(Node)[0])
 }
-"""The model of a node for each value of the key `kind`."""
+"""Maps each value of a node's `kind` key to the model class for that kind."""

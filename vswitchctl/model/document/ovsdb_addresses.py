@@ -1,4 +1,4 @@
-"""Addresses of OVSDB servers, as ovsdb(7) writes them. Connections that leave the machine need TLS."""
+"""Parse OVSDB server addresses in the syntax of ovsdb(7), and require TLS between hosts."""
 
 from __future__ import annotations
 
@@ -9,10 +9,17 @@ from typing import Literal, NamedTuple, cast
 from vswitchctl.errors import UserError
 
 MEMBER_PORT = 6643
-"""Port of the members of a database's cluster for each other; Open vSwitch names no port for this."""
+"""The default TCP port for traffic between the members of a database cluster.
+
+Open vSwitch does not define a port for this purpose.
+"""
 
 _FORM = re.compile(r"(?:(tcp|ssl):)?(?:\[([^]]+)\]|([^:]+)|([^][]+:[^][]*:[^][]*))(?::([0-9]{1,5}))?")
-"""The protocol, an address in brackets, one without a colon, or one of IPv6 alone, and the port."""
+"""Matches an OVSDB server address with an optional protocol and an optional port.
+
+The five groups capture the protocol, an address in brackets, an address without colons, an IPv6 address
+without brackets, and the port.
+"""
 
 
 class ServerAddress(NamedTuple):
@@ -24,17 +31,17 @@ class ServerAddress(NamedTuple):
 
     @property
     def host(self) -> str:
-        """The address as it is written beside a port."""
+        """Return the IP address as text. An IPv6 address is put in brackets, so that a port can follow."""
         return f"[{self.address}]" if self.address.version == 6 else str(self.address)
 
     @property
     def passive(self) -> str:
-        """The same in passive form, for the server that listens there."""
+        """Return the address in the syntax for a listening server, such as 'pssl:6640:192.0.2.1'."""
         return f"p{self.protocol}:{self.port}:{self.host}"
 
     @property
     def private(self) -> bool:
-        """Whether the connection is safe from eavesdropping and tampering: by TLS, or on loopback."""
+        """Check whether the connection uses TLS or loopback, which prevents eavesdropping and tampering."""
         return self.protocol == "ssl" or self.address.is_loopback
 
     def __str__(self) -> str:
@@ -42,13 +49,13 @@ class ServerAddress(NamedTuple):
 
 
 def parse_server_address(text: str) -> ServerAddress:
-    """Parse 'ssl:198.51.100.7:6640' or 'tcp:...'. Raises ValueError.
+    """Parse a server address such as 'ssl:198.51.100.7:6640', or raise ValueError if it is invalid.
 
-    Names are refused, for then DNS would decide where that leads.
+    Host names are rejected, because DNS would then control which server is contacted.
     """
     match = _FORM.fullmatch(text)
-    protocol, bracketed, short, _, port = match.groups() if match is not None else (None,) * 5
-    address = bracketed or short
+    protocol, bracketed, ipv4_text, _, port = match.groups() if match is not None else (None,) * 5
+    address = bracketed or ipv4_text
     if not protocol or not address or not port or not 0 < int(port) < 65536:
         raise ValueError(
             "write the address as ssl:ADDRESS:PORT, for example ssl:198.51.100.7:6640 or "
@@ -58,33 +65,34 @@ def parse_server_address(text: str) -> ServerAddress:
 
 
 def member_address(text: str) -> ServerAddress:
-    """'192.0.2.1' -> ssl:192.0.2.1:6643; protocol and port may be written. Raises UserError.
+    """Parse the address of a database cluster member, or raise UserError if it is invalid.
 
-    Names are refused, for members keep each other's addresses in the database.
+    The protocol and the port are optional, so '192.0.2.1' means ssl:192.0.2.1:6643. Host names are rejected,
+    because the members store each other's addresses in the database.
     """
     match = _FORM.fullmatch(text)
     try:
         if match is None:
             raise ValueError
-        protocol, bracketed, short, long, port = match.groups()
-        place = ServerAddress(
+        protocol, bracketed, ipv4_text, ipv6_text, port = match.groups()
+        server = ServerAddress(
             cast(Literal["tcp", "ssl"], protocol or "ssl"),
-            ip_address(bracketed or short or long),
+            ip_address(bracketed or ipv4_text or ipv6_text),
             int(port or MEMBER_PORT),
         )
-        if not 0 < place.port < 65536 or place.address.is_unspecified or place.address.is_multicast:
+        if not 0 < server.port < 65536 or server.address.is_unspecified or server.address.is_multicast:
             raise ValueError
     except ValueError as error:
         raise UserError(
             f"'{text}' is not a valid address for a cluster member",
             f"write an IP address such as 192.0.2.1 or ssl:192.0.2.1:{MEMBER_PORT}",
         ) from error
-    check_private_way(str(place))
-    return place
+    check_private_way(str(server))
+    return server
 
 
 def check_private_way(remote: str) -> None:
-    """Raises UserError where a connection to this remote would leave the machine without TLS."""
+    """Raise UserError if a connection to the OVSDB address would leave this host without TLS."""
     address = re.fullmatch(r"tcp:(?:\[([^]]+)\]|([^:]+)):[0-9]+", remote)
     if address is None:
         return
@@ -100,5 +108,5 @@ def check_private_way(remote: str) -> None:
 
 
 def hosts_of(remote: str) -> list[str]:
-    """'ssl:192.0.2.1:6641,ssl:[2001:db8::2]:6641' -> their addresses."""
+    """Return the IP addresses in a server list such as 'ssl:192.0.2.1:6641,ssl:[2001:db8::2]:6641'."""
     return [address.partition(":")[2].rpartition(":")[0].strip("[]") for address in remote.split(",")]

@@ -44,7 +44,10 @@ MAC: Final = {
 }
 NAME: Final = {"type": "string", "pattern": "^[A-Za-z0-9][A-Za-z0-9_.-]*$", "maxLength": 63}
 _HOST: Final = {**ADDRESS, "not": {"pattern": r"^\d+\.\d+\.\d+\.0+$|::$|:0+$"}}
-"""An address without a prefix length. An address that ends in 0 is refused, because it may be a subnet."""
+"""The JSON Schema of an IP address without a prefix length.
+
+An address that ends in 0 is rejected, because the user may have meant a subnet.
+"""
 CIDR: Final = {"anyOf": [_HOST, PREFIXED]}
 RANGE: Final = {
     "anyOf": [
@@ -52,7 +55,7 @@ RANGE: Final = {
         {"type": "object", "minProperties": 2, "maxProperties": 2},
     ]
 }
-"""A range of addresses, an address or a subnet."""
+"""The JSON Schema of an address range, which also accepts a single address or a subnet."""
 PORT: Final = {
     "anyOf": [
         {"type": "integer", "minimum": 0, "maximum": 65535},

@@ -1,7 +1,8 @@
-"""Placement of a topology's nodes on hosts, and its tunnel endpoints (VTEP). Pure.
+"""Determine the host of each node of a topology, and the topology's tunnel endpoints (VTEPs).
 
-A remote switch, of a machine without a daemon, is a place like a host: what is linked to it is there, tunnels
-lead to it, and its devices and conntrack zones are its own. Only, the daemon of a host manages it.
+A remote switch is an Open vSwitch on a computer without a vswitchctl daemon. This module treats a remote
+switch like a host, because the switch has its own nodes, tunnels, devices and conntrack zones. The difference
+is that the daemon of another host manages the switch.
 """
 
 from __future__ import annotations
@@ -14,13 +15,17 @@ from vswitchctl.memo import Latest
 from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology, split_end
 
 HOME = ""
-"""The one host of a topology that names none: the one where it was first applied."""
+"""The placeholder host name for a topology without a `hosts` key.
+
+Such a topology runs on the host where it was first applied.
+"""
 
 
 class RemoteSwitch(NamedTuple):
-    """A switch of a machine without a daemon. manager: the host with the daemon that manages it, '' for none.
+    """An Open vSwitch on a computer that runs no vswitchctl daemon.
 
-    address: its tunnel endpoint, '' for none. sessions: bridge -> where that takes OpenFlow sessions.
+    `manager` is the host whose daemon manages the switch, and `address` is the switch's tunnel endpoint. Both
+    fields are empty if they are not set. `sessions` maps each bridge to its OpenFlow address.
     """
 
     manager: str
@@ -30,10 +35,11 @@ class RemoteSwitch(NamedTuple):
 
 
 def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
-    """By the names that `placement` has for them: 'ssl:198.51.100.7:6640'."""
+    """Return the topology's remote switches, indexed by an address such as 'ssl:198.51.100.7:6640'."""
     switches: dict[str, RemoteSwitch] = {}
     for name, node in topology.nodes.items():
-        if type(node) is Bridge and node.switch is not None:  # `isinstance` is slow for others
+        # The type is compared directly, because `isinstance` is slow for nodes that are not bridges.
+        if type(node) is Bridge and node.switch is not None:
             switch = switches.get(node.switch)
             sessions = {**(switch.sessions if switch else {}), name: node.openflow or ""}
             manager, address = node.host or _only_host(topology) or "", node.address or ""
@@ -42,7 +48,7 @@ def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
 
 
 def is_switch(place: str) -> bool:
-    """Whether a place is a remote switch: hosts' names have no colon."""
+    """Check whether a node's location is a remote switch's address. Host names never contain a colon."""
     return ":" in place
 
 
@@ -51,10 +57,11 @@ def _only_host(topology: Topology) -> str | None:
 
 
 def placement(topology: Topology) -> Mapping[str, str]:
-    """Node -> host or remote switch, HOME for all where the topology names no hosts.
+    """Return a mapping from each node to the host or remote switch that the node is on.
 
-    A node that names none is on the host of the bridge that it is linked to, directly or by Linux bridges. An
-    overlay is on no host, nor is what leads to no bridge with one: neither is in the mapping.
+    If the topology declares no hosts, every node maps to `HOME`. A node without a `host` key is on the host
+    of the bridge that it is linked to, directly or through Linux bridges. The mapping omits overlays, LANs
+    and nodes whose host cannot be determined.
     """
     if not topology.hosts:
         return dict.fromkeys(topology.nodes, HOME)
@@ -62,41 +69,47 @@ def placement(topology: Topology) -> Mapping[str, str]:
 
 
 def layout_parts(topology: Topology) -> tuple[object, ...]:
-    """All that `placement` reads: the same objects after a change of policy. For `memo.Latest`."""
+    """Return the nodes, links and hosts of a topology, as the cache key for `placement`.
+
+    A change to an ACL or a group keeps these objects, so the `memo.Latest` cache stays valid.
+    """
     return topology.nodes, topology.links, topology.hosts
 
 
 def _on_hosts(topology: Topology) -> Mapping[str, str]:
-    only = _only_host(topology)
-    own = {name: _own_place(node, only) for name, node in topology.nodes.items()}
-    known_hosts = {name: place for name, place in own.items() if place is not None}
+    only_host = _only_host(topology)
+    declared_hosts = {name: _own_place(node, only_host) for name, node in topology.nodes.items()}
+    node_hosts = {name: place for name, place in declared_hosts.items() if place is not None}
     neighbours = defaultdict[str, list[str]](list)
     for link in topology.links:
         a, b = (split_end(end)[0] for end in link.ends)
         neighbours[a].append(b)
         neighbours[b].append(a)
-    # A bridge says itself where it is: what it is linked to may be on another host.
-    walk = list(known_hosts)
-    for bridge in walk:
+    # Nodes inherit the host of a linked node. Bridges are the exception, because a bridge may be linked to a
+    # bridge on another host.
+    queue = list(node_hosts)
+    for bridge in queue:
         for name in neighbours[bridge]:
             node = topology.nodes.get(name)
-            if name not in known_hosts and node is not None and not isinstance(node, Bridge | Spanning):
-                known_hosts[name] = known_hosts[bridge]
-                walk.append(name)
-    if only is not None:
-        kinds = topology.nodes.items()
-        known_hosts |= {
-            name: only for name, node in kinds if name not in known_hosts and not isinstance(node, Spanning)
+            if name not in node_hosts and node is not None and not isinstance(node, Bridge | Spanning):
+                node_hosts[name] = node_hosts[bridge]
+                queue.append(name)
+    if only_host is not None:
+        nodes = topology.nodes.items()
+        node_hosts |= {
+            name: only_host
+            for name, node in nodes
+            if name not in node_hosts and not isinstance(node, Spanning)
         }
-    return known_hosts
+    return node_hosts
 
 
 _LAST_PLACEMENT: Final = Latest(_on_hosts, layout_parts)
-"""One compile asks a dozen times."""
+"""Caches the latest node-to-host mapping, which each compilation needs about a dozen times."""
 
 
 def daemons(topology: Topology) -> Mapping[str, str]:
-    """Node -> the host with the daemon that makes it, as `placement`."""
+    """Return a mapping from each node to the host whose daemon configures the node."""
     switches = remote_switches(topology)
     return {
         node: switches[place].manager if is_switch(place) else place
@@ -105,14 +118,17 @@ def daemons(topology: Topology) -> Mapping[str, str]:
 
 
 def _own_place(node: Node, only: str | None) -> str | None:
-    """The place that a node names. only: the host of bridges that name none, where there is one host."""
+    """Return the host or remote switch that a node declares, or None if the node declares neither.
+
+    `only` is the host of a single-host topology, and is the default for bridges.
+    """
     if isinstance(node, Bridge):
         return node.switch or node.host or only
     return None if isinstance(node, Spanning) else node.host
 
 
 def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
-    """Host or remote switch -> its tunnel endpoint (VTEP), of all that have such an address."""
+    """Return the tunnel endpoint (VTEP) addresses, indexed by host or remote switch."""
     addresses = {
         name: host.address.partition("/")[0] for name, host in topology.hosts.items() if host.address
     }
@@ -122,32 +138,35 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 
 
 def is_here(place: str | None, host: str, home: str) -> bool:
-    """Whether a host named by `placement` is this one.
+    """Check whether a node's location `place`, as returned by `placement`, is the host `host`.
 
-    home: where a topology is that names no hosts, '' for anywhere.
+    `home` is the host of a topology without a `hosts` key. An empty `home` matches every host.
     """
     return place is not None and (place or home or host) == host
 
 
 def local_part(topology: Topology, host: str, home: str) -> Topology:
-    """The topology with only those nodes, and links between them, that are on this host."""
+    """Return the topology reduced to the nodes on the given host and the links between these nodes."""
     if not topology.hosts and is_here(HOME, host, home):
         return topology
     nodes = {
-        name: topology.nodes[name] for name, at in placement(topology).items() if is_here(at, host, home)
+        name: topology.nodes[name]
+        for name, location in placement(topology).items()
+        if is_here(location, host, home)
     }
     links = tuple(link for link in topology.links if all(split_end(end)[0] in nodes for end in link.ends))
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
 UDP_PORTS = {"vxlan": 4789, "geneve": 6081}
-"""IANA: RFC 7348 section 5, RFC 8926 section 3.3."""
+"""The standard UDP ports of VXLAN (RFC 7348 section 5) and Geneve (RFC 8926 section 3.3)."""
 
 
 class TunnelEnd(NamedTuple):
-    """An end of a tunnel, or of a mesh of them.
+    """The attachment of a bridge to a point-to-point tunnel or to an overlay (a mesh of tunnels).
 
-    link: its index in the topology. mesh: the overlay, '' for none.
+    `link` is the index of the link in the topology. `mesh` is the name of the overlay, and is empty for a
+    point-to-point tunnel.
     """
 
     bridge: str
@@ -158,22 +177,22 @@ class TunnelEnd(NamedTuple):
 
 
 def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
-    """Every bridge at the end of a tunnel: one of a link between hosts, or of an overlay it is linked to."""
+    """Yield a `TunnelEnd` for each link from a bridge to an overlay or to a bridge on another host."""
     if not topology.hosts:
         return
     places = placement(topology)
     for number, link in enumerate(topology.links):
         kind = tunnel_kind(topology, link, places)
-        for end, other in link.ways if kind else ():
-            mesh = topology.nodes.get(other)
+        for end, peer in link.ways if kind else ():
+            mesh = topology.nodes.get(peer)
             if isinstance(mesh, Overlay):
-                yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], number, other)
+                yield TunnelEnd(end, kind, mesh.port or UDP_PORTS[kind], number, peer)
             elif isinstance(topology.nodes.get(end), Bridge):
                 yield TunnelEnd(end, kind, link.port or UDP_PORTS[kind], number, "")
 
 
 def tunnel_kind(topology: Topology, link: Link, places: Mapping[str, str]) -> str:
-    """'vxlan' or 'geneve' of a link to an overlay, or between bridges of two hosts; '' of any other."""
+    """Return the tunnel protocol of a link ('vxlan' or 'geneve'), or '' if the link is not a tunnel."""
     nodes = [topology.nodes.get(end) for end in link.ends]
     for node in nodes:
         if isinstance(node, Overlay):

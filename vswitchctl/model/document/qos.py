@@ -1,4 +1,4 @@
-"""Rate limits, packet rates, storm control and DSCP, as a topology declares them. No I/O."""
+"""The models of rate limits, storm control and DSCP marking in the topology file."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _BYTES = {"byte": 8, "kbyte": 8 * 10**3, "mbyte": 8 * 10**6, "gbyte": 8 * 10**9}
 _PACKETS = {"pps": 1, "kpps": 10**3, "mpps": 10**6}
 
 MOST = 0xFFFFFFFF
-"""The rate and the burst of a meter have 32 bits (ofp_meter_band_drop): kilobits, or packets."""
+"""The maximum rate and burst size of an OpenFlow meter, in kilobits or packets.
+
+Both fields of ofp_meter_band_drop have 32 bits.
+"""
 
 DSCP = {
     **{f"cs{number}": 8 * number for number in range(8)},
@@ -35,20 +38,23 @@ DSCP = {
     "va": 44,
     "le": 1,
 }
-"""Names of code points: RFC 2474 section 4.2.2, RFC 2597 section 6, RFC 3246, RFC 5865, RFC 8622."""
+"""The DSCP values by name (RFC 2474 section 4.2.2, RFC 2597 section 6, RFCs 3246, 5865, 8622)."""
 
 
 def _spelled(value: str, units: Mapping[str, int]) -> tuple[str, str]:
-    """'100 Mbit/s' -> ('100', 'mbit'): number and unit. Raises ValueError with what would be right."""
+    """Split a value such as '100 Mbit/s' into its number and normalised unit: ('100', 'mbit').
+
+    An invalid value raises a ValueError whose message suggests the correct spelling.
+    """
     match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-zA-Z]*)\s*(?:/\s*s(?:ec)?)?", value.strip())
     if match is None:
         raise ValueError("a rate must be a number with a unit, e.g. 100mbit")
     number, written = match.groups()
     unit = written.lower()
-    sizes = "byte" in units
+    is_size = "byte" in units
     if not unit:
-        raise ValueError(f"the value has no unit; write {_with_unit(number, sizes)}")
-    if unit in ("k", "m", "g", "t") and not sizes:
+        raise ValueError(f"the value has no unit; write {_with_unit(number, is_size)}")
+    if unit in ("k", "m", "g", "t") and not is_size:
         unit += "bit"
     unit = unit if unit in units else unit.removesuffix("s")
     if unit in units:
@@ -56,16 +62,16 @@ def _spelled(value: str, units: Mapping[str, int]) -> tuple[str, str]:
     prefix = re.fullmatch("([kmgt]?)(bp|b)?", unit)
     if prefix is None:
         raise ValueError(f"unknown unit '{written}'; use one of these units: {', '.join(units)}")
-    octets = f"{number}{prefix[1]}byte" if sizes else f"{float(number) * 8:.15g}{prefix[1]}bit"
-    bits = f"{number}{prefix[1]}bit"
+    as_bytes = f"{number}{prefix[1]}byte" if is_size else f"{float(number) * 8:.15g}{prefix[1]}bit"
+    as_bits = f"{number}{prefix[1]}bit"
     raise ValueError(
         f"the unit '{written}' is ambiguous, because some tools read the unit as bits, and others such "
-        f"as tc(8) read the unit as bytes; write {bits} for bits, or {octets} for bytes"
+        f"as tc(8) read the unit as bytes; write {as_bits} for bits, or {as_bytes} for bytes"
     )
 
 
 def _with_unit(number: str, sizes: bool) -> str:
-    """A number with the units that can be meant."""
+    """Return suggestions such as '64byte or 64bit' for a number that the user wrote without a unit."""
     if sizes:
         return f"{number}byte or {number}bit"
     if float(number) >= _BITS["mbit"]:
@@ -82,15 +88,18 @@ def _bits(value: str, units: Mapping[str, int]) -> int:
 
 
 def rate_bits(value: str) -> int:
-    """'100mbit' -> 100_000_000: bits per second. Decimal units, as in tc(8).
+    """Convert a rate such as '100mbit' to bits per second. The units are decimal, as in tc(8).
 
-    Raises ValueError where the unit is missing or unknown.
+    A missing or unknown unit raises ValueError.
     """
     return _bits(value, _BITS)
 
 
 def burst_bits(value: str) -> int:
-    """'1mbit' or '125kbyte' -> 1_000_000 bits. Raises ValueError where the unit is missing or unknown."""
+    """Convert a burst size such as '1mbit' or '125kbyte' to bits.
+
+    A missing or unknown unit raises ValueError.
+    """
     return _bits(value, _BITS | _BYTES)
 
 
@@ -140,7 +149,7 @@ def _dscp(value: Any) -> int | str:
 
 
 def dscp_number(value: int | str) -> int:
-    """'af41' -> 34."""
+    """Return the numeric value of a DSCP name or number, such as 34 for 'af41'."""
     return value if isinstance(value, int) else DSCP[value]
 
 
@@ -168,12 +177,15 @@ class BothWays(BaseModel):
         return self
 
     def way(self, inbound: bool) -> Any:
-        """The value towards the interface, or from it; None where none is given."""
+        """Return the inbound or the outbound limit, or None if that direction has no limit."""
         return getattr(self, "in" if inbound else "out")
 
 
 def _both(check: Callable[[Any], Any]) -> BeforeValidator:
-    """One value for both directions; checked once, so that one mistake is reported once."""
+    """Return a validator that applies a single limit to both inbound and outbound traffic.
+
+    The limit is validated before it is copied, so an invalid limit causes only one error message.
+    """
 
     def spread(value: Any) -> Any:
         if isinstance(value, Mapping | BothWays):
@@ -193,7 +205,7 @@ if TYPE_CHECKING:
     class PacketsBothWays(BothWays): ...
 
 else:
-    # 'in' is a keyword of Python, so no class statement can declare it.
+    # The models are created dynamically, because their field name 'in' is a Python keyword.
     def _ways(name: str, kind: Any, schema: Mapping[str, Any]) -> type[BothWays]:
         inbound = key(None, schema=schema, description="The rate limit for traffic to the interface.")
         outbound = key(None, schema=schema, description="The rate limit for traffic from the interface.")
@@ -239,9 +251,9 @@ class Storm(BaseModel):
     )
 
     def over(self, default: Storm) -> Storm:
-        """These limits, and those of the default where this has none."""
-        given = {name: value for name, value in self if value is not None} if self else None
-        return default.model_copy(update=given) if given else default
+        """Return these storm control limits, with each unset limit taken from `default`."""
+        overrides = {name: value for name, value in self if value is not None} if self else None
+        return default.model_copy(update=overrides) if overrides else default
 
     def __bool__(self) -> bool:
         return not (self.broadcast is self.multicast is self.unknown_unicast is None)

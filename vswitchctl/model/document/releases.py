@@ -30,7 +30,7 @@ class Release:
     """If true, every host of the cluster needs the release, because each host reads all topologies to list
     them and to plan a change. If false, only the hosts of the topology need the release."""
     first_use_only: bool = False
-    """If true, a change is accepted if the stored topology already needs the release."""
+    """If true, the hosts' versions are checked only when a topology first needs this release."""
 
 
 NAT: Final = Release(

@@ -1,4 +1,4 @@
-"""The keys of routers and their routes."""
+"""The models of routers and their static routes in the topology file."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Normalise values as people type them: addresses, MACs, lists of one, whole numbers.
+"""Normalise the different spellings of IP addresses, MAC addresses, lists and integers.
 
-An address without a prefix length where a subnet is meant is refused: read as that one address, a rule that
-denies a subnet would deny nothing. What released versions stored is read with the context STORED, and keeps
-its meaning.
+An address that looks like a subnet but has no prefix length is rejected. If it were read as a single address,
+a rule that should deny the subnet would deny nothing. Topologies that earlier releases stored are validated
+with the more lenient context `STORED`, so they keep their meaning.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, Final
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
 
 STORED: Final = {"stored": True}
-"""Validation context of what was valid when it was stored."""
+"""The pydantic validation context for stored topologies, which accepts formerly valid spellings."""
 
 
 def _is_stored(info: ValidationInfo) -> bool:
@@ -24,28 +24,33 @@ def _is_stored(info: ValidationInfo) -> bool:
 
 
 def _clean(value: str, info: ValidationInfo) -> str:
-    """Without spaces around it, and without an IPv6 zone, which names a device of one host (RFC 4007)."""
+    """Strip the whitespace around an IP address, and reject an IPv6 zone ID such as '%eth0'.
+
+    A zone ID names a device of only one host (RFC 4007). In a stored topology, the zone ID is removed instead
+    of rejected.
+    """
     text = value.strip()
     if "%" not in text:
         return text
-    without = re.sub("%[^/]*", "", text)
+    without_zone = re.sub("%[^/]*", "", text)
     if _is_stored(info):
-        return without
-    raise ValueError(f"an address in a topology cannot have an IPv6 zone ID; write {without}")
+        return without_zone
+    raise ValueError(f"an address in a topology cannot have an IPv6 zone ID; write {without_zone}")
 
 
 _HOST_BITS: Final = {
     family: {str(length): (1 << bits - length) - 1 for length in range(bits + 1)}
     for family, bits in ((AF_INET, 32), (AF_INET6, 128))
 }
-"""By prefix length, as it is written."""
+"""The host masks, indexed by address family and then by the prefix length as a string."""
 
 
 def as_numbers(text: str) -> tuple[int, int] | None:
-    """Address and host mask of '10.1.0.11/24' where `ipaddress` would write it just so; else None.
+    """Parse a canonical address such as '10.1.0.11/24' into two integers: address and host mask.
 
-    Most addresses are, and this takes a tenth of its time. Both write IPv6 as RFC 5952 says, except that
-    inet_ntop(3) ends some addresses with four decimal parts.
+    The result is None unless `ipaddress` would print exactly the same text. This fast path handles most
+    addresses in a tenth of the time that `ipaddress` needs. inet_ntop(3) and `ipaddress` both format IPv6
+    according to RFC 5952, except that inet_ntop(3) ends some addresses in dotted decimal.
     """
     address, _, length = text.partition("/")
     family = AF_INET6 if ":" in address else AF_INET
@@ -77,18 +82,23 @@ def _typed_subnet(value: str, info: ValidationInfo, what: str) -> str:
 
 
 def ends_in_zero(address: IPv4Address | IPv6Address) -> bool:
-    """Whether an address looks like that of a subnet: its last part is 0."""
+    """Check whether an IP address ends in .0 or :0, and therefore looks like a subnet address."""
     return int(address) & (0xFF if address.version == 4 else 0xFFFF) == 0
 
 
 def probable_length(address: IPv4Address | IPv6Address) -> int:
-    """The prefix length that a subnet written without one probably has: up to its last part that is not 0."""
-    size = 8 if address.version == 4 else 16
-    parts = address.max_prefixlen // size
-    octets_given = next(
-        (part for part in range(parts, 0, -1) if int(address) >> size * (parts - part) & (1 << size) - 1), 0
+    """Guess a subnet's prefix length from its trailing zeros, such as 16 for 10.1.0.0."""
+    bits_per_part = 8 if address.version == 4 else 16
+    parts = address.max_prefixlen // bits_per_part
+    significant_parts = next(
+        (
+            part
+            for part in range(parts, 0, -1)
+            if int(address) >> bits_per_part * (parts - part) & (1 << bits_per_part) - 1
+        ),
+        0,
     )
-    return octets_given * size
+    return significant_parts * bits_per_part
 
 
 def subnet(value: str, info: ValidationInfo) -> str:
@@ -108,14 +118,17 @@ def cidr(value: Any, info: ValidationInfo) -> str:
 
 
 def route_target(value: str, info: ValidationInfo) -> str:
-    """As `subnet`. The unspecified address without a length is the default route, as in `route -n`."""
+    """Normalise the destination subnet of a route.
+
+    'default' means the default route. So do '0.0.0.0' and '::', as in the output of `route -n`.
+    """
     text = value.strip()
     defaults = {"default": "0.0.0.0/0", "0.0.0.0": "0.0.0.0/0", "::": "::/0"}  # noqa: S104
     return defaults.get(text.lower()) or subnet(text, info)
 
 
 def is_auto(value: Any) -> bool:
-    """Whether an address is left to the product to choose."""
+    """Check whether the value is the keyword 'auto', which lets vswitchctl assign an IP address."""
     return isinstance(value, str) and value.strip().lower() in ("auto", "automatic")
 
 
@@ -155,11 +168,11 @@ def tunnel_address(value: str, info: ValidationInfo) -> str:
 _MACS: Final = re.compile(
     r"([0-9a-f]{2}:){5}[0-9a-f]{2}|([0-9a-f]{2}-){5}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|[0-9a-f]{12}"
 )
-"""As Linux, Windows and Cisco's devices write them, and as stickers do."""
+"""Matches a MAC address with colons (Linux), hyphens (Windows), dots (Cisco) or no separators."""
 
 
 def mac(value: str) -> str:
-    """'5254.00aa.0001' -> '52:54:00:aa:00:01'."""
+    """Validate a unicast MAC address, and return it in lower case with colons."""
     text = value.strip().lower()
     if not _MACS.fullmatch(text):
         raise ValueError("a MAC address must be six pairs of hex digits, e.g. 02:00:00:00:00:01")
@@ -172,7 +185,10 @@ def mac(value: str) -> str:
 
 
 def whole(value: Any) -> Any:
-    """443.0 -> 443, as spreadsheets and JavaScript write whole numbers. Anything else as it is."""
+    """Convert a value such as 443.0 or '443' to an integer, and return other values unchanged.
+
+    Spreadsheets and JavaScript may write integers as floating-point numbers.
+    """
     if isinstance(value, float) and value.is_integer():
         return int(value)
     if isinstance(value, str) and re.fullmatch(r"\s*[0-9]+(\.0+)?\s*", value):
@@ -185,9 +201,11 @@ def _lower(value: Any) -> Any:
 
 
 def _one_or_many(value: Any) -> Any:
-    """Make a single value a list, where a list is meant."""
-    alone = isinstance(value, str | int | float | Mapping | BaseModel) and not isinstance(value, bool)
-    return (value,) if alone else value
+    """Wrap a single value in a tuple, so that users can omit the brackets of a one-item list."""
+    is_single_value = isinstance(value, str | int | float | Mapping | BaseModel) and not isinstance(
+        value, bool
+    )
+    return (value,) if is_single_value else value
 
 
 ANY_CASE: Final = BeforeValidator(_lower)

@@ -1,4 +1,4 @@
-"""The top-level keys of the topology file, and the nodes and links that other keys imply."""
+"""The top-level model of the topology file, which also adds implicit uplinks and VLAN interfaces."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ from vswitchctl.model.document.value_types import (
 from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
 
 MAX_TRUNK_INTERFACES = 20_000
-"""Maximum number of VLAN interfaces that all `trunk: all` keys of a document may stand for."""
+"""The maximum number of VLAN interfaces that `trunk: all` may generate in one topology."""
 
 
 def _one_group(value: Any) -> Any:
-    """A list of endpoints where a list of groups is meant is one group."""
-    texts = isinstance(value, list | tuple) and value and all(isinstance(item, str) for item in value)
-    return (value,) if texts else value
+    """Treat a flat list of endpoint names as a list that contains one group of endpoints."""
+    is_flat_list = isinstance(value, list | tuple) and value and all(isinstance(item, str) for item in value)
+    return (value,) if is_flat_list else value
 
 
 class Expect(Entity):
@@ -70,18 +70,27 @@ class Expect(Entity):
 
 
 def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespace | Vm:
-    """With a VLAN interface for each network that a trunk of the node carries and none is declared for."""
-    more = dict[str, Interface]()
+    """Return the node with a VLAN interface added for each network that its trunks carry.
+
+    A network is skipped if the trunk already has an interface in that network.
+    """
+    generated = dict[str, Interface]()
     for name, interface in node.interfaces.items():
         if interface.trunk is not None and not (isinstance(node, Vm) and tag_of(name)):
-            own = {one.network for other, one in node.interfaces.items() if name in (other, base_of(other))}
-            more |= {
-                f"{name}.{network.vlan}": Interface(network=carried, port_security=False)
-                for carried, network in networks.items()
-                if network.tenant == node.tenant and network.vlan is not None and carried not in own
+            declared_networks = {
+                sibling.network
+                for sibling_name, sibling in node.interfaces.items()
+                if name in (sibling_name, base_of(sibling_name))
             }
-    fresh = {name: interface for name, interface in more.items() if name not in node.interfaces}
-    return node.model_copy(update={"interfaces": {**node.interfaces, **fresh}}) if fresh else node
+            generated |= {
+                f"{name}.{network.vlan}": Interface(network=network_name, port_security=False)
+                for network_name, network in networks.items()
+                if network.tenant == node.tenant
+                and network.vlan is not None
+                and network_name not in declared_networks
+            }
+    added = {name: interface for name, interface in generated.items() if name not in node.interfaces}
+    return node.model_copy(update={"interfaces": {**node.interfaces, **added}}) if added else node
 
 
 def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network]) -> None:
@@ -148,20 +157,23 @@ class Topology(Entity):
 
     @model_validator(mode="after")
     def _complete_uplinks(self) -> Self:
-        """Make the uplinks that links between LANs and bridges stand for; all else knows uplinks alone."""
+        """Create an uplink node for each link between a LAN and a bridge.
+
+        The rest of the code then has to handle only uplinks.
+        """
         lans = {name: node for name, node in self.nodes.items() if isinstance(node, Lan)}
         if not lans:
             return self
         nodes, links = dict(self.nodes), list(self.links)
         for number, link in enumerate(links):
-            for end, other in link.ways:
-                lan, name = lans.get(other), f"{other}-{end}"
+            for end, peer in link.ways:
+                lan, name = lans.get(peer), f"{peer}-{end}"
                 if lan and lan.interface and isinstance(nodes.get(end), Bridge) and name not in nodes:
                     nodes[name] = Uplink(
                         kind="uplink",
                         interface=lan.interface,
                         bond=lan.bond,
-                        lan=other,
+                        lan=peer,
                         shared_with_host=lan.shared_with_host,
                     )
                     links[number] = link.model_copy(update={"ends": (end, name)})
@@ -169,13 +181,14 @@ class Topology(Entity):
             lan = lans.get(node.lan or "") if isinstance(node, Uplink) else None
             if isinstance(node, Uplink) and lan and not (node.network or node.trunk):
                 nodes[name] = node.model_copy(update={"network": lan.network, "trunk": lan.trunk})
-        self.__dict__.update(nodes=nodes, links=tuple(links))  # frozen from here on
+        # The model is frozen, so this validator has to write to `__dict__` directly.
+        self.__dict__.update(nodes=nodes, links=tuple(links))
         return self
 
     @field_validator("nodes")
     @classmethod
     def _with_trunks(cls, nodes: dict[str, Node], info: ValidationInfo) -> dict[str, Node]:
-        """Add the VLAN interfaces that 'trunk: all' stands for."""
+        """Expand each `trunk: all` key into VLAN interfaces."""
         networks = {} if info.context is STORED else info.data.get("networks", {})
         networks = {name: network for name, network in networks.items() if network.vlan is not None}
         if networks:
@@ -188,24 +201,24 @@ class Topology(Entity):
     @field_validator("links")
     @classmethod
     def _with_vlans(cls, links: tuple[Link, ...], info: ValidationInfo) -> tuple[Link, ...]:
-        """Add the links of VLAN interfaces, which follow from that of the interface with their frames."""
+        """Link each VLAN interface to the same bridge as its parent interface."""
         if info.context is STORED:
             return links
         nodes = info.data.get("nodes", {}).items()
         interfaces = {name: node.interfaces for name, node in nodes if isinstance(node, EndpointNode)}
-        switches = {end: other for link in links if link.kind != "vlan" for end, other in link.ways}
-        found = unlinked(interfaces, switches, {end for link in links for end in link.ends})
-        return (*links, *(Link(ends=ends, kind="vlan") for ends in found))
+        switches = {end: peer for link in links if link.kind != "vlan" for end, peer in link.ways}
+        missing_links = unlinked(interfaces, switches, {end for link in links for end in link.ends})
+        return (*links, *(Link(ends=ends, kind="vlan") for ends in missing_links))
 
     def interface(self, end: str) -> Interface | None:
-        """The interface that 'node:interface' names, or None where there is none."""
+        """Return the interface with the name 'node:interface', or None if it does not exist."""
         node_name, _, interface_name = end.partition(":")
         node = self.nodes.get(node_name)
-        # A tuple of classes is examined in half the time of their union, and this is asked most of all.
+        # This method is called very often, and `isinstance` is twice as fast with a tuple as with a union.
         return node.interfaces.get(interface_name) if isinstance(node, (Namespace, Vm)) else None
 
     def endpoints(self) -> dict[str, Interface]:
-        """Every 'node:interface' of the document, in its order."""
+        """Return all interfaces of the topology in file order, indexed by 'node:interface'."""
         return {
             f"{name}:{interface_name}": interface
             for name, node in self.nodes.items()
@@ -214,7 +227,7 @@ class Topology(Entity):
         }
 
     def storm(self, end: str) -> Storm:
-        """The limits on floods of 'node:interface', or of an uplink: its own, then its network's."""
+        """Return the storm control limits of an interface or uplink, with defaults from its network."""
         spec = self.interface(end) or self.nodes.get(end)
         if not isinstance(spec, Interface | Uplink):
             return Storm()
@@ -222,9 +235,10 @@ class Topology(Entity):
         return spec.storm.over(network.storm) if network is not None else spec.storm
 
     def limited(self) -> tuple[str, ...]:
-        """Every 'node:interface' and uplink with limits that take a number, in the document's order.
+        """Return the names of the interfaces and uplinks that have rate limits, in file order.
 
-        Their meters have their ids from it, and the queue by which an interface sends.
+        Each of these interfaces and uplinks is assigned a number, which determines its meter IDs and its
+        outbound queue.
         """
         uplinks = [name for name, node in self.nodes.items() if isinstance(node, Uplink)]
         return tuple(end for end in (*self.endpoints(), *uplinks) if self._metered(end))
@@ -236,7 +250,11 @@ class Topology(Entity):
         return rates or bool(self.storm(end))
 
     def endpoint_mac(self, end: str) -> str:
-        """The declared MAC of 'node:interface', else the derived one; of a virtual machine its name."""
+        """Return the MAC address of the interface 'node:interface'.
+
+        If no address is declared, a VM uses the MAC address of its NIC, and a namespace uses an address that
+        is derived from the interface name.
+        """
         node_name, _, interface_name = end.partition(":")
         interface = self.interface(end)
         declared = interface.mac if interface is not None else None
@@ -245,31 +263,31 @@ class Topology(Entity):
         return declared or derived_mac(self.name, end)
 
     def gateway_mac(self, network: str) -> str:
-        """See `derived_macs.gateway_mac`."""
+        """Return the MAC address of a network's gateway, which is the same on every bridge."""
         return derived_macs.gateway_mac(self.name, network)
 
     def service_mac(self, network: str) -> str:
-        """See `derived_macs.service_mac`."""
+        """Return the MAC address of a network's DHCP and DNS service."""
         return derived_macs.service_mac(self.name, network)
 
     def lan_gateway_mac(self, network: str, uplink: str) -> str:
-        """See `derived_macs.lan_gateway_mac`."""
+        """Return the MAC address that a network's gateway uses on the physical LAN behind an uplink."""
         return derived_macs.lan_gateway_mac(self.name, network, uplink)
 
     def next_hop_mac(self, network: str, address: str) -> str:
-        """See `derived_macs.next_hop_mac`."""
+        """Return a placeholder MAC address for a next hop that has no declared MAC address."""
         return derived_macs.next_hop_mac(self.name, network, address)
 
     def nat_host_mac(self, network: str) -> str:
-        """See `derived_macs.nat_host_mac`."""
+        """Return the MAC address at which a network's source NAT host is reached on the physical LAN."""
         return derived_macs.nat_host_mac(self.name, network)
 
     def nat_hop_mac(self, router: str, address: str) -> str:
-        """See `derived_macs.nat_hop_mac`."""
+        """Return the placeholder next-hop MAC address that marks routed packets as still needing NAT."""
         return derived_macs.nat_hop_mac(self.name, router, address)
 
     def endpoint_mtu(self, end: str) -> int:
-        """The declared MTU of 'node:interface', else its network's."""
+        """Return the MTU of the interface 'node:interface'. The default is the MTU of its network."""
         interface = self.interface(end)
         if interface is None:
             raise KeyError(end)
@@ -277,15 +295,15 @@ class Topology(Entity):
 
 
 def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
-    """Of a node: its end, what that is linked to, and the link."""
+    """Yield (the node's end, the opposite end, link) for each link that is attached to the node."""
     for link in topology.links:
-        for end, other in link.ways:
+        for end, peer in link.ways:
             if split_end(end)[0] == node:
-                yield end, other, link
+                yield end, peer, link
 
 
 def entities(topology: Topology) -> tuple[str, ...]:
-    """Every entity of a topology by the name that owners and sources use."""
+    """Return the names of the topology's objects, such as 'nodes/web1' and 'acls/web'."""
     return (
         *(f"hosts/{name}" for name in topology.hosts),
         *(f"tenants/{name}" for name in topology.tenants),
@@ -299,6 +317,9 @@ def entities(topology: Topology) -> tuple[str, ...]:
 
 
 def count_of(topology: Topology) -> int:
-    """About the number of `entities`: most links are of one interface, so each link counts twice."""
+    """Estimate the number of objects in a topology without listing them.
+
+    Each link counts twice, because most links also stand for one interface.
+    """
     sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
     return sum(len(getattr(topology, name)) for name in sections)

@@ -30,7 +30,10 @@ def required_releases(part: object) -> dict[Release, set[str]]:
 
 
 def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
-    """Examine one key of all entities at a time, which avoids a function call for each entity."""
+    """Yield (release, key name) for each key in use that requires a minimum vswitchctl release.
+
+    The search examines one key of all entities at a time, which avoids a function call for each entity.
+    """
     for model in set(map(type, entities)):
         instances = [entity for entity in entities if type(entity) is model]
         for declared in _keys_leading_to(model, "since") if issubclass(model, BaseModel) else ():
@@ -77,7 +80,7 @@ def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]
 
 @cache
 def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
-    """Return the keys of a model that have the option, or that contain a key with the option."""
+    """Return a model's keys that are declared with `option`, or that contain such a nested key."""
     return tuple(
         declared
         for declared in declared_keys(model).values()

@@ -29,18 +29,22 @@ from vswitchctl.model.document.spellings import (
 from vswitchctl.model.document.vlan_interfaces import tag_of
 
 VLAN_MIN, VLAN_MAX = 1, 4094
-"""IEEE 802.1Q 9.6: VID 0 is priority-tagged, 4095 reserved."""
+"""The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6)."""
 
 VNI_MIN, VNI_MAX = 1, 2**24 - 1
-"""RFC 7348 section 5, RFC 8926 section 3.4: 24 bits; 0 is what a tunnel without a network has."""
+"""The range of usable virtual network identifiers (VNIs).
+
+A VNI has 24 bits (RFC 7348 section 5, RFC 8926 section 3.4). VNI 0 is left for tunnel traffic that belongs to
+no network.
+"""
 
 
 LEARN_LIMIT = 1024
-"""Default maximum of MACs that are learned behind a port of a network."""
+"""The default limit on the number of MAC addresses that a bridge learns per port and network."""
 
 
 MTU_MIN, MTU_MAX = 68, 65535
-"""RFC 791: every IPv4 link carries 68 octets; a veth takes at most 65535."""
+"""The range of valid MTUs. IPv4 needs 68 bytes (RFC 791), and a veth supports at most 65535."""
 
 
 NAME = r"^[A-Za-z0-9][A-Za-z0-9_.-]*$"
@@ -119,7 +123,7 @@ def names_joined_vm(text: str) -> bool:
 
 
 class Entity(BaseModel):
-    """What every part of a document shares: strict keys, frozen, an optional description."""
+    """The base class of topology objects, which are immutable and reject unknown keys."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=False)
 

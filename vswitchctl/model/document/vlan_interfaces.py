@@ -1,6 +1,7 @@
-"""VLAN interfaces: 'eth0.101' has the frames of 'eth0' with tag 101, and is an endpoint of its own. Pure.
+"""Parse the names of VLAN interfaces, such as 'eth0.101'.
 
-The name says it, as Linux and routers write it. A virtual machine's is its NIC's MAC address and the tag.
+As on Linux, 'eth0.101' is a separate interface that carries the frames of its parent 'eth0' with VLAN tag
+101. For a VM, the part before the dot is the MAC address of the NIC.
 """
 
 from __future__ import annotations
@@ -9,42 +10,43 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 
 TAGS = range(1, 4095)
-"""IEEE 802.1Q 9.6: VID 0 is priority-tagged, 4095 reserved."""
+"""The range of usable VLAN IDs. ID 0 marks priority tags, and 4095 is reserved (IEEE 802.1Q 9.6)."""
 
 _TAGGED = re.compile(r"(.+)\.(\d+)")
 
 
 def base_of(name: str) -> str:
-    """'eth0.101' -> 'eth0', the interface that has the tagged frames; '' for a name without a number."""
-    found = _TAGGED.fullmatch(name)
-    return found[1] if found else ""
+    """Return the parent of a VLAN interface ('eth0' for 'eth0.101'), or '' for any other interface."""
+    match = _TAGGED.fullmatch(name)
+    return match[1] if match else ""
 
 
 def carrier_of(end: str) -> str:
-    """'fw:eth0.101' -> 'fw:eth0', the end that has the tagged frames."""
+    """Return the full name of a VLAN interface's parent, such as 'fw:eth0' for 'fw:eth0.101'."""
     node, _, name = end.partition(":")
     return f"{node}:{base_of(name)}"
 
 
 def tag_of(name: str) -> int:
-    """'eth0.101' -> 101; 0 where the number is no VLAN tag."""
+    """Return the VLAN ID in a name such as 'eth0.101', or 0 if the name ends in no valid VLAN ID."""
     digits = name.rpartition(".")[2]
     tag = int(digits) if digits.isascii() and digits.isdecimal() and len(digits) <= 4 else 0
     return tag if tag in TAGS and str(tag) == digits else 0
 
 
 def nic_of(name: str) -> str:
-    """The MAC address that names a virtual machine's NIC: of '52:54:00:aa:00:09.101' that before the tag."""
+    """Return the MAC address in the name of a VM's interface, without a VLAN suffix such as '.101'."""
     return name.partition(".")[0]
 
 
 def unlinked(
     interfaces: Mapping[str, Collection[str]], switches: Mapping[str, str], linked: Collection[str]
 ) -> Iterator[tuple[str, str]]:
-    """(end, switch) of VLAN interfaces without a link of their own: the switch of the one with their frames.
+    """Yield (interface, bridge of the parent interface) for each VLAN interface that has no link.
 
-    interfaces: node -> the names of its interfaces. switches: 'node:interface' -> what it is linked to.
-    linked: ends that have a link. Such an interface is a device like any other, whatever its name.
+    `interfaces` maps each node to its interface names. `switches` maps each 'node:interface' to the node that
+    it is linked to. `linked` contains the interfaces that already have a link. An interface with its own link
+    is an ordinary device, even if its name ends in a VLAN ID.
     """
     for node, names in interfaces.items():
         for name in names:
