@@ -1,4 +1,4 @@
-"""The state of a bond: its members, the one that is active, and what LACP found. No I/O."""
+"""The observed state of a bond: its members, the active member and the LACP status."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ LACP_REMEDY: Final = (
 
 
 class BondMember(NamedTuple):
-    """partner: whether the other switch answers to LACP there; None where the bond has none."""
+    """The state of one network device in a bond.
+
+    `partner` is true if the physical switch negotiates LACP on the device, and None if the bond does not use
+    LACP.
+    """
 
     name: str
     up: bool
@@ -19,7 +23,11 @@ class BondMember(NamedTuple):
 
 
 class BondState(NamedTuple):
-    """active: the member that receives broadcasts, and sends where the mode is active-backup; '' for none."""
+    """The mode of a bond and the state of its members.
+
+    `active` is the member that receives broadcasts, or is empty if no member is active. In active-backup
+    mode, the active member also sends all traffic.
+    """
 
     mode: str
     members: tuple[BondMember, ...]
@@ -27,8 +35,8 @@ class BondState(NamedTuple):
 
     @property
     def text(self) -> str:
-        """'wan0 active, wan1 down'."""
-        return ", ".join(" ".join(filter(None, (one.name, self._word(one)))) for one in self.members)
+        """Return a summary of the bond's members, such as 'wan0 active, wan1 down'."""
+        return ", ".join(" ".join(filter(None, (member.name, self._word(member)))) for member in self.members)
 
     def _word(self, member: BondMember) -> str:
         if not member.up:
@@ -44,10 +52,10 @@ class BondState(NamedTuple):
 
     @property
     def fault(self) -> tuple[str, str] | None:
-        """What is wrong, and the remedy; None where every member works."""
-        down = [f"'{one.name}'" for one in self.members if not one.up]
+        """Return the bond's problem and a remedy, or None if every member works."""
+        down = [f"'{member.name}'" for member in self.members if not member.up]
         if down:
-            left = (
+            consequence = (
                 "the bond carries no traffic"
                 if len(down) == len(self.members)
                 else "the other bond members carry all traffic"
@@ -55,16 +63,16 @@ class BondState(NamedTuple):
             names = ", ".join(down)
             state = f"bond member {names} is down" if len(down) == 1 else f"bond members {names} are down"
             return (
-                f"{state}, and {left}",
+                f"{state}, and {consequence}",
                 (
                     "check the cable and the port of the physical switch, and use 'ip -br link' to check "
                     "that the interface is up"
                 ),
             )
-        silent = [f"'{name}'" for name in self.without_partner]
-        if silent:
+        no_lacp = [f"'{name}'" for name in self.without_partner]
+        if no_lacp:
             return (
-                f"the physical switch does not negotiate LACP on these bond members: {', '.join(silent)}",
+                f"the physical switch does not negotiate LACP on these bond members: {', '.join(no_lacp)}",
                 LACP_REMEDY,
             )
         return None

@@ -9,7 +9,11 @@ from vswitchctl.model.state.resources import PortKey
 
 
 class BondPorts(NamedTuple):
-    """bridge: of the bond. port: the bond itself. patch: what leads to the bond on the topology's bridge."""
+    """The names of the bridge and the ports that implement a bonded uplink.
+
+    `bridge` is the dedicated bridge of the bond, and `port` is the bond port on that bridge. `patch` is the
+    port on the topology's bridge that leads to the dedicated bridge.
+    """
 
     bridge: str
     port: PortKey
@@ -17,10 +21,10 @@ class BondPorts(NamedTuple):
 
 
 def bond_ports(topology: str, uplink: str, bridge: str) -> BondPorts:
-    """The names for an uplink that is linked to a bridge."""
-    own = device_name(topology, f"bond{uplink}", bridge)
+    """Return the bridge and port names for a bonded uplink that is linked to `bridge`."""
+    bond_bridge = device_name(topology, f"bond{uplink}", bridge)
     return BondPorts(
-        own,
-        PortKey(own, device_name(topology, uplink, "bond")),
+        bond_bridge,
+        PortKey(bond_bridge, device_name(topology, uplink, "bond")),
         PortKey(bridge, device_name(topology, uplink, bridge)),
     )

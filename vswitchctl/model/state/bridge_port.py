@@ -1,7 +1,8 @@
-"""libvirt's settings of a Linux bridge's port (isolation, VLANs), as text that fits a device's alias. Pure.
+"""Encode the isolation and VLAN settings of a Linux bridge port as text for a device alias.
 
-The kernel drops them when the port leaves the bridge. 'isolated vlans=42:pu,43' is a port that is isolated,
-with VLAN 42 for frames without a tag, both ways, and VLAN 43 tagged.
+libvirt configures these settings, and the kernel discards them when the port leaves the bridge. For example,
+'isolated vlans=42:pu,43' describes an isolated port that carries VLAN 42 untagged in both directions, and
+VLAN 43 tagged.
 """
 
 from __future__ import annotations
@@ -16,7 +17,11 @@ _VLAN = re.compile(r"(\d{1,4})(?::(p?u?))?")
 
 
 class PortVlan(NamedTuple):
-    """pvid: incoming frames without a tag belong to it. untagged: its frames go out without one."""
+    """A VLAN of a Linux bridge port.
+
+    If `pvid` is true, incoming untagged frames belong to this VLAN. If `untagged` is true, the VLAN's frames
+    leave the port without a tag.
+    """
 
     vid: int
     pvid: bool = False
@@ -24,9 +29,9 @@ class PortVlan(NamedTuple):
 
 
 def port_words(vlans: Iterable[PortVlan], *, isolated: bool) -> str:
-    """The settings as text; '' for a port with the kernel's defaults."""
-    listed = ",".join(f"{vlan.vid}{_flags(vlan)}" for vlan in vlans)
-    return " ".join(filter(None, (ISOLATED if isolated else "", f"{_VLANS}{listed}" if listed else "")))
+    """Encode a bridge port's settings as text. The text is empty for the kernel's default settings."""
+    vlan_list = ",".join(f"{vlan.vid}{_flags(vlan)}" for vlan in vlans)
+    return " ".join(filter(None, (ISOLATED if isolated else "", f"{_VLANS}{vlan_list}" if vlan_list else "")))
 
 
 def _flags(vlan: PortVlan) -> str:
@@ -35,7 +40,7 @@ def _flags(vlan: PortVlan) -> str:
 
 
 def port_vlans(words: str) -> Iterator[PortVlan]:
-    """Parse the VLANs that `port_words` wrote."""
+    """Yield the VLANs in encoded port settings, such as 'isolated vlans=42:pu,43'."""
     for word in words.split():
         for text in word.removeprefix(_VLANS).split(",") if word.startswith(_VLANS) else ():
             match = _VLAN.fullmatch(text)

@@ -1,4 +1,4 @@
-"""A plan: ordered changes, each with its reason, and those that failed. No I/O."""
+"""The data types for planned changes to a host's resources, and for changes that failed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Action(StrEnum):
 
 
 class Kind(StrEnum):
-    """Kinds of resources, in the order they are added; removal goes in reverse."""
+    """The kinds of host resources, in creation order. Resources are deleted in reverse order."""
 
     NAMESPACE = "namespace"
     LINUX_BRIDGE = "linux-bridge"
@@ -33,11 +33,11 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change to one resource.
+    """The addition, modification or removal of one resource, such as a port or a flow.
 
-    key: the resource's key in its state mapping (a flow's is (bridge, FlowKey)).
-    desired is None for a removal, observed is None for an addition. Values are the specs of
-    `model/state/resources.py`.
+    `key` identifies the resource in the host's state. The key of a flow is (bridge, FlowKey). `desired` and
+    `observed` use the types in `model/state/resources.py`. `desired` is None for a removal, and `observed` is
+    None for an addition.
     """
 
     kind: Kind
@@ -50,13 +50,13 @@ class Change:
 
     @property
     def name(self) -> str:
-        """The resource's name, for messages."""
+        """Return the name of the changed resource for use in messages."""
         return self.key if isinstance(self.key, str) else ":".join(str(part) for part in self.key)
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A change that failed, and why. It concerns its entity alone."""
+    """A failed change with its error message. Only the change's own topology object is affected."""
 
     change: Change
     message: str

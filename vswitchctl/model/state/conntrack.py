@@ -1,4 +1,4 @@
-"""Conntrack entries and the bits of their marks: frozen values. No I/O."""
+"""The data types for conntrack entries, and the bits that vswitchctl uses in the conntrack mark."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pydantic import AfterValidator, Field
 
 @lru_cache(maxsize=65536)
 def canonical(text: str) -> str:
-    """An address in its canonical form, without a zone of scope. Raises ValueError."""
+    """Return an IP address in canonical form. An invalid address or a zone ID raises ValueError."""
     if "%" in text:
         raise ValueError(f"{text[:60]!r} is not an IP address")
     return str(ip_address(text))
@@ -27,13 +27,24 @@ Labels = Annotated[int, Field(ge=0, lt=1 << 128)]
 
 
 ENDED, FROM_PORT, CARRIED, RENEWED, KNOWN = 1, 2, 4, 8, 16
-"""Bits of the mark that our flows give to a connection: a rule denies it by now; the interface that the zone
-belongs to opened it; it was transferred from another switch, in the wrong direction until a packet renews it;
-one has; it is committed (`openflow_apps/acl/app.py`, `openflow_apps/conntrack/`)."""
+"""The bits that vswitchctl's flows set in the conntrack mark of a connection.
+
+- `ENDED` means that an ACL rule now denies the connection.
+- `FROM_PORT` means that the interface that owns the conntrack zone opened the connection.
+- `CARRIED` means that the entry was transferred from another switch. The entry has the reverse direction
+  until a packet renews it.
+- `RENEWED` means that a packet has renewed a transferred entry.
+- `KNOWN` means that the connection is committed.
+
+See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
+"""
 
 ASKED, TOLD = 32, 64
-"""And of one that conntrack had lost: its opener was probed; the other side gets a reset if there is none
-(`openflow_apps/conntrack/recovered_connections.py`)."""
+"""The conntrack mark bits that are used to recover a TCP connection that conntrack has lost.
+
+`ASKED` means that a probe was sent to the client. `TOLD` means that the server receives a reset if the
+connection does not exist. See `openflow_apps/conntrack/recovered_connections.py`.
+"""
 
 UDP_TIMEOUT = 150
 """An idle UDP connection through NAT lasts this many seconds. RFC 4787 (REQ-5) requires two minutes."""
@@ -43,13 +54,13 @@ class TimeoutResult(NamedTuple):
     """The result of setting the timeouts of conntrack zones."""
 
     complete: bool = True
-    """False if ovs-vswitchd must first apply a change. The caller then has to call again."""
+    """False if the caller must set the timeouts again after ovs-vswitchd has applied a pending change."""
     foreign_zones: frozenset[int] = frozenset()
-    """These zones were left unchanged, because another program has configured them."""
+    """The conntrack zones that were left unchanged, because another program has configured them."""
 
 
 class ZoneCount(NamedTuple):
-    """The connections of a zone, and their maximum."""
+    """The current and the maximum number of connections in a conntrack zone."""
 
     used: int
     most: int
@@ -60,9 +71,10 @@ class ZoneCount(NamedTuple):
 
 
 class Ends(NamedTuple):
-    """One direction of a connection. Ports are 0 where the protocol has none; `icmp` None but for ICMP.
+    """The addresses, ports and counters of one direction of a connection.
 
-    icmp: identifier, type and code. packets, octets: 0 where the datapath does not count them.
+    The ports are 0 if the protocol has no ports. `icmp` is (identifier, type, code) for ICMP, and None for
+    other protocols. The counters are 0 if the datapath does not count traffic.
     """
 
     source: Address
@@ -75,12 +87,12 @@ class Ends(NamedTuple):
 
 
 NUMBERS = {"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132}
-"""Assigned Internet Protocol Numbers, as far as Open vSwitch has names for them."""
+"""The IANA numbers of the IP protocols that Open vSwitch knows by name."""
 
 _ICMP_REQUESTS = frozenset({8, 13, 15})
 
 Translated = tuple[Literal["src", "dst"], ...]
-"""The ends of a connection that NAT rewrites, in its original direction."""
+"""Lists whether NAT rewrites the source, the destination or both, in the original direction."""
 
 _TRANSLATED: dict[tuple[bool, bool], Translated] = {
     (False, False): (),
@@ -93,8 +105,8 @@ _TRANSLATED: dict[tuple[bool, bool], Translated] = {
 class Connection(NamedTuple):
     """An entry of a conntrack table.
 
-    protocol: 'tcp', 'udp', 'icmp', 'icmpv6', 'sctp', ..., or the number of one without a name here.
-    state: of TCP and SCTP, '' else. timeout: seconds that are left, None where unknown.
+    `protocol` is a name such as 'tcp', or the protocol number if no name is known. `state` is set only for
+    TCP and SCTP. `timeout` is the number of seconds until the entry expires, or None if that is unknown.
     """
 
     protocol: Name
@@ -108,16 +120,22 @@ class Connection(NamedTuple):
 
     @property
     def opened(self) -> Connection:
-        """The connection in its original direction, without the marks of a transfer."""
+        """Return the connection as it was before any transfer from another host.
+
+        A transfer sets mark bits and may reverse the direction of the entry. Both changes are undone.
+        """
         if not self.mark & (CARRIED | RENEWED):
             return self
-        turned = self.mark & CARRIED
-        original, reply = (self.reply, self.original) if turned else (self.original, self.reply)
+        is_reversed = self.mark & CARRIED
+        original, reply = (self.reply, self.original) if is_reversed else (self.original, self.reply)
         return self._replace(original=original, reply=reply, mark=self.mark & ~(CARRIED | RENEWED))
 
     @property
     def translated(self) -> Translated:
-        """What NAT rewrites: the reply direction is then not the reverse of the original one."""
+        """Return which sides of the connection NAT rewrites: 'src', 'dst', both or neither.
+
+        NAT is detected if the reply direction is not the exact reverse of the original direction.
+        """
         original, reply = self.original, self.reply
         ids = (0, 0) if original.icmp is None or reply.icmp is None else (original.icmp[0], reply.icmp[0])
         source = (original.source, original.source_port, ids[0])
@@ -129,10 +147,10 @@ class Connection(NamedTuple):
 
     @property
     def endable(self) -> bool:
-        """Whether Open vSwitch can delete this entry alone, and not only all of its zone.
+        """Check whether Open vSwitch can delete this conntrack entry without flushing the whole zone.
 
-        3.1 aborts where it is to do so with ICMPv6 on the userspace datapath (lib/conntrack.c:
-        reverse_icmp_type knows types of ICMP alone), so it is never asked to.
+        ICMPv6 is always excluded, because Open vSwitch 3.1 aborts when it deletes an ICMPv6 entry in the
+        userspace datapath. The cause is that reverse_icmp_type in lib/conntrack.c handles only ICMPv4 types.
         """
         if self.protocol == "icmp":
             return self.original.icmp is not None and self.original.icmp[1] in _ICMP_REQUESTS

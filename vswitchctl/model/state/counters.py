@@ -1,4 +1,4 @@
-"""Counters of ports, flows and rules of a switch, as read at one moment. No I/O."""
+"""Snapshots of the port, flow and rule counters of a switch."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class PortCounts(NamedTuple):
-    """Counters of a port since it was opened, as the switch sees it: received is what came in by it."""
+    """The traffic counters of a port since it was opened. `rx` is traffic that entered the switch."""
 
     rx_packets: int = 0
     tx_packets: int = 0
@@ -22,9 +22,11 @@ class PortCounts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BridgeCounts:
-    """ports: by OpenFlow number. flows: table -> how many. rules: by cookie, of the tables asked for.
+    """A snapshot of the counters of one bridge.
 
-    moment: monotonic seconds at which the read was over.
+    `ports` is indexed by OpenFlow port number. `flows` maps each table ID to its number of flows. `rules`
+    holds the hit counters of the requested tables, indexed by flow cookie. `moment` is the monotonic time in
+    seconds at which the reading finished.
     """
 
     ports: Mapping[int, PortCounts] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""Virtual machines, their NICs, and networks, as libvirt reports them: frozen data. No I/O."""
+"""The data types for the VMs, NICs and networks that libvirt reports."""
 
 from __future__ import annotations
 
@@ -24,28 +24,32 @@ BYPASSES: Mapping[str, str] = {
     "null": "the NIC is not connected to any network",
     "vds": "the NIC is connected to a VMware distributed switch",
 }
-"""Types of <interface> (libvirt's domain format) without a TAP device, and what they have in its place."""
+"""Maps each libvirt <interface> type without a TAP device to the reason why it bypasses the switch."""
 
 DEFAULT_MTU = 1500
-"""MTU of a guest's NIC without one in its XML: the default of virtio and all others."""
+"""The MTU of a VM's NIC if the domain XML sets no MTU. All NIC models have this default."""
 
 
 Transport = Literal["", "tls", "tcp"]
-"""How other hosts' libvirts connect to one, as in 'qemu+tls://'; '' where they do not."""
+"""The transport for remote libvirt connections, as in 'qemu+tls://'. Empty means no remote access."""
 
 
 @dataclass(frozen=True, slots=True)
 class DomainInterface:
-    """A NIC of a domain, from its live XML. Texts are '' where the XML does not say.
+    """A NIC of a VM, as the live domain XML describes it.
 
-    mac: lower case. device: the TAP. type: the effective one where that differs from what is written, as
-    'direct' of a network that is a pool of devices. source: network, bridge or device, by its type.
-    bridge: the Linux or Open vSwitch bridge that it leads to.
-    filter: the network filter of <filterref>. outbound: <bandwidth> of what the guest sends, in kbit/s, 0 for
-    no limit. port: what libvirt sets on the port of a Linux bridge, as `bridge_port.py` writes it.
-    interface_id: of <virtualport>. mtu: 0 where not said. host_checksum: the guest may leave checksums to the
-    host, as virtio does unless <driver><host csum='off'/> stands there.
-    refuses_isolation: the NIC has <port isolated='no'/>, which overrides the setting of its libvirt network.
+    A field is empty or 0 if the XML does not specify a value.
+
+    - `mac` is in lower case, and `device` is the TAP device.
+    - `type` is the effective interface type, such as 'direct' if the NIC's network is a pool of devices.
+    - `source` is a network, a bridge or a device, depending on the type.
+    - `bridge` is the Linux bridge or Open vSwitch bridge that the NIC is connected to.
+    - `interface_id` comes from <virtualport>, and `filter` comes from <filterref>.
+    - `host_checksum` is true if the VM may offload checksums to the host. virtio does so unless the XML
+      contains <driver><host csum='off'/>.
+    - `outbound` is the <bandwidth> limit for the VM's outgoing traffic, in kbit/s.
+    - `port` holds libvirt's settings for the Linux bridge port, in the format of `bridge_port.py`.
+    - `refuses_isolation` is true if <port isolated='no'/> overrides the setting of the libvirt network.
     """
 
     mac: str
@@ -68,13 +72,19 @@ class DomainInterface:
 
 @dataclass(frozen=True, slots=True)
 class Domain:
-    """A domain. uri: the connection that reported it. state: in libvirt's words, 'running', 'shut off', ...
+    """A VM (domain) as libvirt reports it.
 
-    problem: what of its XML could not be parsed, '' where all was. unread: libvirt does not describe it now;
-    the rest is what was known, and `problem` says why. agent: a guest agent is connected.
-    starting: its QEMU is, be it for an incoming live migration that libvirt has not announced yet.
-    migration: it is paused because it comes from another host, or goes to one.
-    autostart: libvirt starts the domain when the host boots. A change of this setting causes no event.
+    - `uri` identifies the libvirt connection that reported the domain.
+    - `state` is libvirt's name for the state, such as 'running' or 'shut off'.
+    - `problem` describes any part of the XML that could not be parsed.
+    - `agent` is true if a QEMU guest agent is connected.
+    - `starting` is true while QEMU starts, possibly for an incoming migration that libvirt has not announced
+      yet.
+    - `migration` is 'in' or 'out' while the domain is paused for a live migration.
+    - `unread` is true if the domain cannot be read now. `problem` then gives the reason, and the other fields
+      hold the last known values.
+    - `autostart` is true if the domain starts when the host boots. libvirt sends no event when this setting
+      changes.
     """
 
     uri: str
@@ -92,12 +102,15 @@ class Domain:
 
     @property
     def runs(self) -> bool:
-        """Whether it is on this host alone, running or paused."""
+        """Check whether the VM is running or paused on this host, and is neither starting nor migrating."""
         return self.active and not self.starting and not self.migration
 
 
 class Addresses(NamedTuple):
-    """A NIC's addresses, as libvirt knows them. source: DHCP lease, agent or ARP. texts: '10.1.0.5/24'."""
+    """The IP addresses that libvirt reports for a NIC, such as '10.1.0.5/24'.
+
+    `source` says whether the addresses come from a DHCP lease, the guest agent or the ARP table.
+    """
 
     source: Literal["lease", "agent", "arp"]
     texts: tuple[str, ...]
@@ -105,12 +118,14 @@ class Addresses(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class LibvirtNetwork:
-    """A network of libvirt's. forward: '' for an isolated one. bridge: its device, '' where it has none.
+    """A virtual network that is defined in libvirt.
 
-    portgroups: their names. virtualport: its type, 'openvswitch' for a network on Open vSwitch.
-    subnets: of its bridge's own addresses.
-    mtu: the MTU in the stored definition. autostart: libvirt starts the network when the host boots.
-    The last two fields are read only for the networks of vswitchctl.
+    - `bridge` is the network's bridge device, if any. `subnets` come from the addresses of that bridge.
+    - `forward` is the forward mode, and is empty for an isolated network.
+    - `virtualport` is the virtual port type, such as 'openvswitch'.
+    - `portgroups` contains the names of the port groups.
+    - `mtu` is the MTU in the stored definition, and `autostart` is true if the network starts when the host
+      boots. These two fields are filled only for networks that vswitchctl created.
     """
 
     uri: str
@@ -129,7 +144,11 @@ class LibvirtNetwork:
 
 @dataclass(frozen=True, slots=True)
 class ObservedDomains:
-    """The last report of every connection. silent: URI -> why it does not answer; its domains may differ."""
+    """The domains and networks that each libvirt connection last reported.
+
+    `silent` maps the URI of each unresponsive connection to the reason. The domains of such a connection may
+    be out of date.
+    """
 
     domains: tuple[Domain, ...] = ()
     networks: tuple[LibvirtNetwork, ...] = ()
@@ -137,9 +156,10 @@ class ObservedDomains:
 
 
 class VifKey(NamedTuple):
-    """The identity of a NIC: never the name of its device, which libvirt gives anew at every start.
+    """The stable identity of a VM's NIC, which consists of the domain and the MAC address.
 
-    domain: its name, or its UUID, which stays when it is renamed.
+    The TAP name is unsuitable, because libvirt assigns it again at every start. `domain` is a name or a UUID.
+    A UUID stays valid when the VM is renamed.
     """
 
     domain: str
@@ -148,18 +168,22 @@ class VifKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Vif:
-    """The device of a NIC on this host, and its state.
+    """The TAP device and the state of a VM's NIC (virtual interface, VIF) on this host.
 
-    device: its TAP, '' where it has none now, and `reason` says why. status: of its entity.
-    vm: the domain's UUID. interface_id: what external_ids:iface-id says.
-    master: the Linux bridge that the TAP is a port of now, '' for none.
-    linux_bridge, ovs_bridge: what it was a port of before it was ours, '' for none, and that port's settings.
-    mtu: what its guest may send, 0 where that is not known.
-    host_checksum: the guest may leave checksums to the host. ours: it is a port of ours already, or its guest
-    is migrating to this host. filter, outbound: see `DomainInterface`.
-    isolated: a Linux bridge would keep it apart from other isolated ports.
-    alone: where libvirt itself puts its TAP, no other machine hears it.
-    network: the libvirt network that a running NIC names, '' if it names none, and None if that is unknown.
+    - `device` is the TAP device. If `device` is empty, `reason` explains why.
+    - `vm` is the UUID of the domain, and `interface_id` is the value for external_ids:iface-id.
+    - `master` is the Linux bridge that the TAP is currently attached to, if any.
+    - `linux_bridge` and `ovs_bridge` hold the bridge and the port settings that the TAP had before vswitchctl
+      took it over, if any.
+    - `status` is the sync status of the interface in the topology.
+    - `host_checksum` is true if the VM may offload checksums to the host.
+    - `mtu` is the MTU inside the VM, or 0 if the MTU is unknown.
+    - `ours` is true if vswitchctl already manages the TAP, or if the VM is migrating to this host.
+    - `filter` is libvirt's network filter, and `outbound` is libvirt's outbound limit in kbit/s.
+    - `isolated` is true if the domain XML requests port isolation on a Linux bridge.
+    - `alone` is true if the TAP, as libvirt sets it up, cannot reach any other VM.
+    - `network` is the libvirt network of a running NIC. The value is '' for no network, and None if the
+      network is unknown.
     """
 
     device: str = ""
@@ -182,12 +206,14 @@ class Vif:
 
 @dataclass(frozen=True, slots=True)
 class VmFacts:
-    """Facts about virtual machines, for the compiler.
+    """The information about this host's VMs that the topology compiler needs.
 
-    domains: names and UUIDs of those there are. silent: why libvirt does not answer now, '' where it does.
-    held: while libvirt does not answer, what TAPs in Linux bridges say of themselves, by their owner's text.
-    unread: names and UUIDs of domains that libvirt does not describe now, and why.
-    names: MAC address -> the domain that has it, '' where there are several.
+    - `domains` contains the names and UUIDs of the existing domains.
+    - `silent` is the reason why libvirt does not respond, and is empty if libvirt responds.
+    - `held` is the fallback while libvirt does not respond. It describes the TAPs in Linux bridges from the
+      marks on these devices, and is indexed by `Owner.text`.
+    - `unread` maps the name and the UUID of each unreadable domain to the reason.
+    - `names` maps each MAC address to its domain, or to '' if several domains have the address.
     """
 
     vifs: Mapping[VifKey, Vif] = field(default_factory=dict)
@@ -198,7 +224,10 @@ class VmFacts:
     names: Mapping[str, str] = field(default_factory=dict)
 
     def vif(self, key: VifKey) -> Vif:
-        """The NIC's device, or why that is not known; of a VLAN interface that of its NIC."""
+        """Return the state of a VM's NIC, or a placeholder that explains why the NIC is unavailable.
+
+        For a VLAN interface, the result describes the parent NIC.
+        """
         key = VifKey(key.domain, nic_of(key.mac))
         vif = self.vifs.get(key)
         if vif is not None:
@@ -223,7 +252,7 @@ class VmFacts:
         )
 
     def of(self, domains: frozenset[str]) -> VmFacts:
-        """The facts about these domains alone."""
+        """Return a copy of the VM information that is restricted to the given domains."""
         if not domains:
             return VmFacts()
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}

@@ -1,4 +1,4 @@
-"""How a host itself uses one of its network devices. No I/O."""
+"""The data types that describe how the host itself uses a network device, such as an uplink's NIC."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 
 
 def host_port(device: str) -> str:
-    """The name of the device that the host uses in place of an uplink's: 'eth0-host'."""
+    """Return the name of the device that carries the host's own traffic on a shared uplink.
+
+    For the uplink device 'eth0', the name is 'eth0-host'.
+    """
     name = f"{device}-host"
     return name if len(name) <= IFNAME_MAX else device_name("", device, "host")
 
 
 def host_port_peer(device: str) -> str:
-    """The name of the port of the bridge behind it."""
+    """Return the name of the bridge port that connects the host's own traffic to a shared uplink."""
     return device_name("", device, "host port")
 
 
@@ -29,12 +32,14 @@ class AwaitedUse:
 
 @dataclass(frozen=True, slots=True)
 class DeviceUse:
-    """name: its own, where it was asked for by an alternative one (altname, ip-link(8)).
+    """The host's own configuration of a network device.
 
-    addresses: global ones, with their prefixes. default_route: the host's default route leads out of it.
-
-    master: the bond, bridge, team or VRF that it is a member of, '' for none, and its kind.
-    above: devices that are made on top of it -> their kind ('vlan', 'macvtap'). vlans: of those the VLAN IDs.
+    - `addresses` contains the global IP addresses with their prefix lengths.
+    - `default_route` is true if the host's default route uses the device.
+    - `master` and `master_kind` identify the bond, bridge, team or VRF that contains the device, if any.
+    - `above` maps each device that is stacked on this device to its kind, such as 'vlan' or 'macvtap'.
+    - `vlans` maps each stacked VLAN device to its VLAN ID.
+    - `name` is the primary name, if the device was looked up by an alternative name (altname in ip-link(8)).
     """
 
     addresses: tuple[str, ...] = ()

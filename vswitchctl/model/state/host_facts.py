@@ -1,6 +1,6 @@
-"""Facts about a host, which `doctor` checks: frozen values. No I/O.
+"""The information about a host that `vswitchctl doctor` collects and checks.
 
-Where something could not be read, `unknown` says why, and it is not checked.
+If some information cannot be read, the field `unknown` gives the reason, and the related checks are skipped.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from vswitchctl.model.views.database import ClusterView
 
 @dataclass(frozen=True, slots=True)
 class BridgeFact:
-    """A bridge as the database has it. owner: None where it is not ours."""
+    """A bridge in the Open vSwitch database. `owner` is None if vswitchctl did not create the bridge."""
 
     name: str
     owner: Owner | None
@@ -31,11 +31,11 @@ class BridgeFact:
 
 @dataclass(frozen=True, slots=True)
 class MirrorFact:
-    """A Mirror row on one of our bridges. vswitchctl creates no mirrors, so every such row is foreign.
+    """A port mirror that another program has configured on a vswitchctl bridge.
 
-    `output_port` is empty if the row names no port of its bridge. `output_owner` is None if that port is
-    foreign. `selects_packets` is false if the row selects no port. `bridge_has_our_ports` is true if the
-    bridge has at least one port of a topology.
+    `output_port` is empty if the Mirror row names no port of its bridge. `output_owner` is None if vswitchctl
+    did not create the output port. `selects_packets` is false if the row selects no port to mirror.
+    `bridge_has_our_ports` is true if the bridge has at least one port of a topology.
     """
 
     bridge: str
@@ -50,10 +50,14 @@ class MirrorFact:
 
 @dataclass(frozen=True, slots=True)
 class SwitchFacts:
-    """Open vSwitch. unknown: why its database was not read. vswitchd: why ovs-vswitchd does not answer.
+    """The state of Open vSwitch on a host.
 
-    start: what starts it. managers: targets of others' OVSDB connections. ovn: of external_ids:ovn-remote.
-    connections: entries of the userspace datapath's conntrack table, and their maximum.
+    - `unknown` is the error if the Open vSwitch database could not be read.
+    - `vswitchd` is the error if ovs-vswitchd does not respond.
+    - `start` is the instruction for starting Open vSwitch.
+    - `managers` contains the OVSDB manager targets that other programs have configured.
+    - `ovn` is the value of external_ids:ovn-remote.
+    - `connections` is the current and the maximum size of the userspace datapath's conntrack table.
     """
 
     remote: str
@@ -72,9 +76,11 @@ class SwitchFacts:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseFacts:
-    """The intent database, as this host's member sees it, or the server that was asked where there is none.
+    """The state of the intent database, which stores the topologies.
 
-    unknown: why it was not read; remedy: what to do then. served, wanted: versions of its schema.
+    The state comes from this host's database server, or from a remote server if the host runs none. If the
+    database could not be read, `unknown` gives the reason and `remedy` gives the fix. `served` is the running
+    schema version, and `wanted` is the expected schema version.
     """
 
     remote: str
@@ -87,7 +93,7 @@ class DatabaseFacts:
 
 @dataclass(frozen=True, slots=True)
 class FileFact:
-    """Something in the file system. mode: its permissions, None where it is not there."""
+    """The metadata of a directory, socket or database file. `mode` is None if the path does not exist."""
 
     path: Path
     kind: Literal["directory", "socket", "database"]
@@ -98,13 +104,16 @@ class FileFact:
 
 @dataclass(frozen=True, slots=True)
 class CertificateFact:
-    """A certificate of `settings`. host: the host that it has to be issued to; '' where that is no matter.
+    """The properties of a TLS certificate that the daemon's settings refer to.
 
-    name, names: of its subject, and all that clients may call it. expires: seconds since 1970.
-    key, ca: whether it is of the key beside it, and signed by our certificate authority; None where there is
-    none to ask.
-    authority: whether the authority's key is on this host. home: the VSWITCHCTL_PKI_DIR that commands about
-    it need, '' for none.
+    - `host` is the host that the certificate must be issued to, and is empty if any host is acceptable.
+    - `name` is the subject name, and `names` contains all names for which the certificate is valid.
+    - `expires` is the expiry time in seconds since 1970.
+    - `key` is true if the certificate matches its private key, and None if the key is unavailable.
+    - `ca` is true if vswitchctl's certificate authority (CA) signed the certificate, and None if the CA
+      certificate is unavailable.
+    - `authority` is true if the CA's private key is on this host.
+    - `home` is the value of VSWITCHCTL_PKI_DIR that commands need for this certificate, if any.
     """
 
     path: Path
@@ -121,11 +130,15 @@ class CertificateFact:
 
 @dataclass(frozen=True, slots=True)
 class KernelFacts:
-    """loaded: modules that are in the kernel now. found: those that load when they are needed.
+    """The state of the host's kernel and clock.
 
-    capabilities: the effective set, as bits. synchronised: None where unknown.
-    now, built: seconds since 1970; nothing of today is older than the program. sysctls: by their names.
-    connections: entries of the kernel's conntrack table, and their maximum.
+    - `loaded` contains the loaded modules, and `found` contains the modules that can be loaded on demand.
+    - `capabilities` is the bit mask of the effective capabilities.
+    - `synchronised` is true if the clock is synchronised, and None if that is unknown.
+    - `now` is the current time, and `built` is the modification time of the program, both in seconds since
+      1970. The clock is wrong if `now` is earlier than `built`.
+    - `sysctls` maps sysctl names to their values.
+    - `connections` is the current and the maximum size of the kernel's conntrack table.
     """
 
     loaded: frozenset[str] = frozenset()
@@ -140,14 +153,15 @@ class KernelFacts:
 
 
 Device = tuple[str, str]
-"""Network namespace ('' for the daemon's own) and name."""
+"""A network device as (namespace, device name). An empty namespace is the daemon's own namespace."""
 
 
 @dataclass(frozen=True, slots=True)
 class ForeignFacts:
-    """Foreign objects on our bridges. objects: ports and QoS. flows, meters: how many, by bridge.
+    """The objects that other programs have added to vswitchctl's bridges.
 
-    filtered: devices of our ports with an ingress qdisc.
+    `objects` contains ports and QoS records. `flows` and `meters` hold a count for each bridge. `filtered`
+    contains the devices of vswitchctl's ports that have an ingress qdisc.
     """
 
     objects: tuple[Foreign, ...] = ()
@@ -157,7 +171,10 @@ class ForeignFacts:
 
 
 class Echo(NamedTuple):
-    """The answers to a ping: whether there is one at all, and one to a packet of full size (path MTU)."""
+    """The result of pinging another host.
+
+    `answers` is true if any ping got a reply. `whole` is true if a ping with the full path MTU got a reply.
+    """
 
     answers: bool
     whole: bool
@@ -167,19 +184,21 @@ class Echo(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """All facts about a host. daemon: why it does not answer, '' where it is the one that looked.
+    """All information about one host that `vswitchctl doctor` checks.
 
-    host: its name. echoes: of other hosts that tunnels lead to, by address.
-
-    mtus: of devices on the paths. libvirt: URI -> why it does not answer, '' where it does.
-    nics: the MTUs of guests' NICs. devices: those that are not ours, by name.
-    queued: devices of ports that have queues in Open vSwitch's database -> whether the kernel has them.
-    unknown: what else could not be read -> why.
-    restarts: servers of ours that keep ending -> what is wrong, and their log.
-    unsupervised: nothing would start them again.
-    absent: settings that name addresses to listen at -> those that the host does not have.
-    bonds: of uplinks, by their owners. services: of networks with `dhcp` -> why theirs does not run, '' where
-    it does.
+    - `daemon` is the reason why the daemon does not respond, and is empty if the daemon collected the data.
+    - `mtus` holds the MTUs of the devices on the traffic paths, and `nics` holds the MTUs of the VMs' NICs.
+    - `libvirt` maps each libvirt URI to its connection error, or to '' if the connection works.
+    - `unknown` maps every other item that could not be read to the reason.
+    - `echoes` maps the address of each tunnel peer to the result of a ping.
+    - `devices` holds the network devices that vswitchctl did not create, by name.
+    - `queued` says, for each device with queues in the Open vSwitch database, whether the kernel has the
+      queues.
+    - `restarts` maps each server process that keeps exiting to the problem and the log file.
+    - `unsupervised` is true if no supervisor would restart vswitchctl's server processes.
+    - `absent` maps each setting for listen addresses to the addresses that the host does not have.
+    - `bonds` maps each bonded uplink to its state.
+    - `services` maps each network with `dhcp` to the reason why its service is down, or to '' if it runs.
     """
 
     daemon: str

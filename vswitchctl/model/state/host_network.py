@@ -1,4 +1,4 @@
-"""The host's own network configuration, from which `init` proposes an uplink and addresses. No I/O."""
+"""The host's network configuration, from which `vswitchctl init` proposes an uplink and addresses."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ class HostInterface:
 
     name: str
     kind: str = ""
-    """The kind as `ip -d link` shows it, such as 'veth' or 'bond'. A physical NIC has no kind."""
+    """The device type as `ip -d link` shows it, such as 'veth' or 'bond'. Empty for a physical NIC."""
     state: LinkState = LinkState.UP
     ethernet: bool = True
     wireless: bool = False
     owned: bool = False
     """Whether vswitchctl created the device."""
     promiscuous: bool = False
-    """Whether a program receives all frames, as Open vSwitch does on a port of its userspace datapath."""
+    """Whether the device is in promiscuous mode, as a port of Open vSwitch's userspace datapath is."""
     master: str = ""
     peer: str = ""
     """The other end of a veth pair, if that end is in the host's network namespace."""

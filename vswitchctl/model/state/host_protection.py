@@ -11,28 +11,25 @@ from vswitchctl.model.state.resources import Owner
 
 
 class HostFilter(StrEnum):
-    """The frames that a device must not pass to the host's IP stack."""
+    """The kinds of frames that a filter on a device keeps away from the host's IP stack."""
 
     ALL = "all"
-    """Every frame. Open vSwitch's userspace datapath receives its copy of a frame before the filter runs."""
+    """The filter drops every frame. Open vSwitch's userspace datapath has already received a copy."""
 
     LINK_LOCAL = "link-local"
-    """The frames that a Linux bridge does not forward, and passes to the host on the port itself."""
+    """The filter drops link-local frames, which a Linux bridge delivers to the host without forwarding."""
 
 
 @dataclass(frozen=True, slots=True)
 class ForeignDevices:
-    """The devices that receive frames from endpoints, but have no ownership mark.
+    """The devices that receive frames from endpoints, but are not marked as owned by vswitchctl.
 
-    `bridges` maps the bridge of each of our libvirt networks to that network.
-
-    `taps` contains the TAP devices that libvirt has finished setting up. No other TAP device may get a qdisc,
-    because libvirt fails to start a VM if it cannot add its own ingress qdisc for a bandwidth limit.
-
-    `uplinks` maps uplink devices to their nodes. These devices need a filter unless the host uses them.
-
-    `has_all_uplinks` is false while a topology has not been read or does not compile. In that case, an uplink
-    that is not listed keeps its current filter.
+    - `bridges` maps the bridge of each libvirt network that vswitchctl defined to that network.
+    - `taps` contains the TAP devices that libvirt has finished setting up. No other TAP device may get a
+      qdisc, because libvirt fails to start a VM if it cannot add its own ingress qdisc for a bandwidth limit.
+    - `uplinks` maps uplink devices to their nodes. These devices need a filter unless the host uses them.
+    - `has_all_uplinks` is false while a topology has not been read or does not compile. In that case, an
+      uplink that is not listed keeps its current filter.
     """
 
     bridges: Mapping[str, Owner] = field(default_factory=dict)
@@ -55,10 +52,10 @@ class DeviceProtection(NamedTuple):
 
 
 class Repair(NamedTuple):
-    """The result of repairing the filters.
+    """The result of repairing the filters that protect the host's IP stack.
 
-    `added` contains the devices that lacked their filter and now have it. `failed` contains the devices that
-    are still not in order.
+    `added` contains the devices whose missing filter was restored. `failed` contains the devices that still
+    have a problem.
     """
 
     added: tuple[DeviceProtection, ...] = ()

@@ -1,4 +1,4 @@
-"""Hosts with a daemon, as the intent database has them, and calls between their daemons. No I/O."""
+"""The data types for registered hosts, and for API requests between the daemons of these hosts."""
 
 from __future__ import annotations
 
@@ -7,15 +7,21 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 FOR_TENANT: Final = "Vswitchctl-Tenant"
-"""Header: the tenant of a call between hosts. It makes the answer smaller, and never larger."""
+"""The HTTP header that restricts a request between hosts to one tenant.
+
+The header can only remove data from the reply, and never grants additional access.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredHost:
-    """version: of its daemon. address: 'ADDRESS:PORT' where it answers other hosts, '' where it does not.
+    """A host as it is registered in the intent database.
 
-    applied: topology -> the generation that the host was made to match last.
-    database: which one this daemon follows, see `HostView.database`; of other hosts ''.
+    - `version` is the version of the host's daemon.
+    - `address` is the 'ADDRESS:PORT' on which the daemon accepts requests from other hosts, if any.
+    - `applied` maps each topology to the latest generation that the host has applied.
+    - `database` identifies the database that the local daemon uses, as in `HostView.database`. The field is
+      empty for other hosts.
     """
 
     name: str
@@ -26,7 +32,7 @@ class StoredHost:
 
 
 class Report(NamedTuple):
-    """The status of a topology on a host. status: a `model.views.Status`."""
+    """The sync status of a topology on one host. `status` is a value of `model.views.common.Status`."""
 
     generation: int
     status: str
@@ -35,10 +41,10 @@ class Report(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A call of the API to another host's daemon, which answers for its own host alone.
+    """An API request to the daemon of another host. The reply covers only that host.
 
-    path: with the API's prefix. seconds: timeout, while no data comes. tenant: the one that it is restricted
-    to, '' for none.
+    `path` includes the API prefix. If `tenant` is set, the request is restricted to that tenant. The request
+    times out if no data arrives for `seconds` seconds.
     """
 
     path: str

@@ -1,4 +1,4 @@
-"""Stored intent: what the intent database holds of a topology beside its document. No I/O."""
+"""The data types for stored topologies, including their allocated IDs and their history."""
 
 from __future__ import annotations
 
@@ -22,40 +22,44 @@ from vswitchctl.model.topology import Group, Topology, link_name, split_end
 Acls = Mapping[str, Sequence[Rule]]
 
 Places = Mapping[str, Sequence[int]]
-"""ACL -> the place of each of its rules, ascending. An ACL that is not in it has places without gaps."""
+"""Maps each ACL to the ascending sequence numbers of its rules.
+
+If an ACL is missing from the mapping, its rules are numbered 1, 2, 3 and so on.
+"""
 
 NO_PLACES: Places = {}
 
 
 def places_in(acls: Acls, places: Places, acl: str) -> Sequence[int]:
-    """The places of an ACL's rules."""
+    """Return the sequence numbers of an ACL's rules. By default, the rules are numbered from 1."""
     return places.get(acl) or range(1, len(acls[acl]) + 1)
 
 
-if TYPE_CHECKING:  # it imports this module
+if TYPE_CHECKING:
     from vswitchctl.model.state.members import Member, RefusedClaim
     from vswitchctl.model.state.migrated_vms import Move
 
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """One topology as stored.
+    """A stored topology, together with its allocated IDs and the state that the hosts report.
 
-    generation: 1 for the first write, one more for every write that changed something.
-    tags: network -> VLAN tag on bridge links.
-    sources: entity path ('nodes/web1'), or a rule's ('acls/web/3') or route's, from 1 -> 'file:line'.
-    zones: endpoint with ACLs, or 'routers/NAME' with NAT -> its conntrack zone, its own on the host.
-    meters: endpoint or uplink with limits -> its number among them, of which its meters' ids are made.
-    vnis: network -> its number in tunnels, which no network of another topology has.
-    home: the host of a topology that names none; '' where that is any.
-    failed: pairs of bridges, in order, between which a tunnel carries nothing, as hosts report it.
-    former: (end, bridge) of migrated guests: where they came from.
-    places: ACL -> of each of its rules the number that flows have of it, see `intent.rule_places`.
-    moves: migrations of guests to another host than their file says; `topology` has them already.
-    members: NICs that joined by a network's name in libvirt; `topology` has their nodes already.
-    refused: entity of such a node -> why its NIC has no network.
-    document: the topology without members, None where there are none.
-    refused_claims: the refused claims that hosts have made on members.
+    - `generation` starts at 1, and increases with every write that changes something.
+    - `tags` maps each network to its VLAN ID on links between bridges.
+    - `sources` maps an object ('nodes/web1'), a rule ('acls/web/3') or a route to its 'file:line'. Rules and
+      routes are numbered from 1.
+    - `zones` maps each endpoint with ACLs and each NAT router ('routers/NAME') to its own conntrack zone.
+    - `meters` maps each rate-limited endpoint or uplink to the number that determines its meter IDs.
+    - `vnis` maps each network to its VNI, which is unique across all topologies.
+    - `home` is the host of a topology without a `hosts` key. An empty value means any host.
+    - `failed` contains the sorted pairs of bridges whose tunnel is reported as down.
+    - `former` contains (interface, previous bridge) for migrated VMs and namespaces.
+    - `places` maps each ACL to the sequence numbers of its rules (see `intent/rule_places.py`).
+    - `moves` lists the migrations away from the hosts in the file. `topology` already reflects them.
+    - `members` lists the NICs that joined a network through libvirt. `topology` already has their nodes.
+    - `refused` maps the node of each refused NIC to the reason.
+    - `document` is the topology without the joined NICs, or None if no NIC has joined.
+    - `refused_claims` lists the hosts' reports about joined NICs that were rejected.
     """
 
     topology: Topology
@@ -77,44 +81,53 @@ class Stored:
 
     @property
     def declared(self) -> Topology:
-        """The topology without members: what its file declares."""
+        """Return the topology as its file declares it, without the VMs that joined through libvirt."""
         return self.document or self.topology
 
     @property
     def hosts(self) -> frozenset[str]:
-        """Hosts that have a part of it; empty where that is any."""
+        """Return the hosts that the topology runs on. An empty set means any host."""
         return frozenset(self.topology.hosts or filter(None, [self.home]))
 
     def concerns(self, host: str) -> bool:
-        """Whether this host, or remote switch, has a part of it."""
+        """Check whether a part of the topology runs on the given host or remote switch."""
         if is_switch(host):
             return host in remote_switches(self.topology)
         return host in self.hosts or not self.hosts
 
     def source(self, entity: str, rule: int = 0) -> str | None:
-        """'file:line' of a rule of an entity, from 1; where that is not known, and of 0, the entity's own."""
-        own = self.sources.get(f"{entity}/{rule_path(rule)}") if rule else None
-        return own or self.sources.get(entity)
+        """Return the 'file:line' that declares a topology object, or its rule with the number `rule`.
+
+        Rules are numbered from 1. If `rule` is 0 or its line is unknown, the result is the line of the
+        object.
+        """
+        rule_source = self.sources.get(f"{entity}/{rule_path(rule)}") if rule else None
+        return rule_source or self.sources.get(entity)
 
 
 def nodes_at(stored: Stored, host: str) -> frozenset[str]:
-    """The nodes that are on a host."""
+    """Return the names of the topology's nodes that are on the given host."""
     places = placement(stored.topology).items()
     return frozenset(name for name, place in places if is_here(place, host, stored.home))
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
-    """What decides on a host's conntrack zones and their users: the same objects after a change of policy."""
+    """Return the parts of a stored topology that determine conntrack zones, for use as a cache key.
+
+    A change to an ACL or a group keeps these objects, so cached results stay valid.
+    """
     return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
 
 def entities_at(stored: Stored, host: str) -> frozenset[str]:
-    """The entities that a host's daemon has a part of, by the names that owners use."""
+    """Return the names of the topology objects that a host's daemon configures, such as 'nodes/web1'."""
     topology = stored.topology
     places = daemons(topology).items()
     nodes = {name for name, place in places if is_here(place, host, stored.home)}
-    ends = {end: one for end, one in topology.endpoints().items() if split_end(end)[0] in nodes}
-    networks = {one.network for one in ends.values()}
+    interfaces = {
+        end: interface for end, interface in topology.endpoints().items() if split_end(end)[0] in nodes
+    }
+    networks = {interface.network for interface in interfaces.values()}
     networks |= {getattr(topology.nodes[name], "network", None) or "" for name in nodes} - {""}
     tenants = {topology.networks[name].tenant for name in networks if name in topology.networks}
     routers = (name for name, router in topology.routers.items() if not networks.isdisjoint(router.networks))
@@ -125,9 +138,9 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
             *(f"tenants/{name}" for name in tenants),
             *(f"networks/{name}" for name in networks),
             *(f"nodes/{name}" for name in nodes),
-            *(f"interfaces/{end}" for end in ends),
+            *(f"interfaces/{end}" for end in interfaces),
             *(f"links/{link_name(link)}" for link in links),
-            *(f"acls/{name}" for one in ends.values() for name in one.acls),
+            *(f"acls/{name}" for interface in interfaces.values() for name in interface.acls),
             *(f"routers/{name}" for name in routers),
         )
     )
@@ -135,9 +148,11 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class PolicyChange:
-    """One ACL or group, replaced or removed. value: its rules, or the group; None to remove it.
+    """The replacement or removal of one ACL or group.
 
-    source: 'file:line', '' where it came from no file. lines: of each rule in that file, () where not known.
+    `value` holds the new rules or the new group, and is None for a removal. `source` is the 'file:line' of
+    the definition, and `lines` holds the line number of each rule. Both fields are empty if the location is
+    unknown.
     """
 
     section: Literal["acls", "groups"]
@@ -148,10 +163,12 @@ class PolicyChange:
 
     @property
     def sources(self) -> dict[str, str]:
-        """Its path, and those of its rules -> 'file:line'."""
+        """Return the 'file:line' of the changed ACL or group and of each rule, indexed by path."""
         file = self.source.rpartition(":")[0]
-        own = {f"{self.entity}/{number}": f"{file}:{line}" for number, line in enumerate(self.lines, 1)}
-        return {self.entity: self.source, **own}
+        rule_sources = {
+            f"{self.entity}/{number}": f"{file}:{line}" for number, line in enumerate(self.lines, 1)
+        }
+        return {self.entity: self.source, **rule_sources}
 
     @property
     def noun(self) -> str:
@@ -162,7 +179,7 @@ class PolicyChange:
         return f"{self.section}/{self.name}"
 
     def applied(self, topology: Topology) -> Topology:
-        """The topology with this change; everything else in it is the same objects."""
+        """Return a shallow copy of the topology in which the ACL or group is replaced or removed."""
         entries = dict(getattr(topology, self.section))
         if self.value is None:
             entries.pop(self.name, None)
@@ -176,9 +193,10 @@ GenerationKind = Literal["apply", "policy", "rollback", "destroy"]
 
 @dataclass(frozen=True, slots=True)
 class Generation:
-    """One generation of a topology, as its history has it. time: None where it was not recorded.
+    """An entry in the version history of a topology.
 
-    A destroy is a generation, too: the one with no document.
+    `time` is None if the time was not recorded. Destroying a topology also creates a generation, which has no
+    topology document.
     """
 
     number: int
@@ -190,9 +208,10 @@ class Generation:
 
 
 class Unconfirmed(NamedTuple):
-    """A stored generation that is rolled back at a time, unless it is confirmed before.
+    """A topology change that is rolled back unless the user confirms it before the time `until`.
 
-    back: the generation to return to, 0 where the topology was not there. host: where it was applied.
+    `back` is the generation to restore, or 0 if the topology did not exist before. `host` is the host on
+    which the change was applied.
     """
 
     topology: str
@@ -203,4 +222,4 @@ class Unconfirmed(NamedTuple):
 
 
 Intent = Mapping[str, Stored]
-"""Topology name -> stored topology."""
+"""All stored topologies, indexed by name."""

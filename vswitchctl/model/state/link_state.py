@@ -8,7 +8,7 @@ from vswitchctl.model.document.placement import is_switch
 
 
 class LinkState(Enum):
-    """Whether a device can carry frames. Each value continues a sentence that begins with the device."""
+    """The link state of a device. In messages, the value follows the device name: 'eth0 is up'."""
 
     UP = "is up"
     NO_CARRIER = "has no carrier"

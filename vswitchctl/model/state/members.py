@@ -1,4 +1,4 @@
-"""Members of a network: NICs that joined it by naming it in their domain's XML. No I/O."""
+"""The data types for network members: VM NICs that join a network by naming it in their libvirt XML."""
 
 from __future__ import annotations
 
@@ -11,22 +11,25 @@ from uuid import UUID
 from vswitchctl.model.topology import OWN_NAME, Network, Topology, device_name
 
 NAME_MAX = 63
-"""The longest name of an entity: model.topology.Name."""
+"""The maximum length of a name in a topology, which matches the limit of `model.topology.Name`."""
 
 DEFAULT_GROUP: Final = "default"
-"""The port group of NICs that name none."""
+"""The port group that a NIC gets if its libvirt XML does not select a port group."""
 
 _MARK: Final = b"vswnet"
-"""The first six octets of the UUID of a libvirt network that is ours, its mark. Metadata of networks can be
-changed by libvirt 9.7 and later alone (virNetworkSetMetadata)."""
+"""The six-byte UUID prefix that marks the libvirt networks that vswitchctl created.
+
+The mark is in the UUID, because network metadata can be changed only with libvirt 9.7 or later
+(virNetworkSetMetadata).
+"""
 
 
 class JoiningNic(NamedTuple):
-    """A NIC of a domain on this host that names a network of a topology.
+    """A NIC of a local VM whose libvirt XML refers to a network of a topology.
 
-    `portgroup` is empty for the default port group. `domain` is the domain's UUID, and `name` is the domain's
-    name. `problem` says why the NIC is refused if only this host knows the reason, and is otherwise empty.
-    `exact_name` is the domain's name in libvirt, if `node_name` had to change that name.
+    `portgroup` is empty for the default port group. `domain` is the VM's UUID, and `name` is the VM's name as
+    a valid node name. `exact_name` is the name in libvirt if it differs from `name`. `problem` is set if the
+    NIC is refused for a reason that only this host can detect.
     """
 
     topology: str
@@ -40,19 +43,17 @@ class JoiningNic(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A host's report of a `JoiningNic`, with the values that were allocated once for the NIC.
+    """A host's stored report that a VM's NIC has joined a network, with the NIC's allocated resources.
 
-    `ip` contains the NIC's addresses, such as '10.1.0.7/24', separated by spaces. `zone` and `meter` are
-    numbers that no declared interface uses.
+    `ip` contains the NIC's addresses, such as '10.1.0.7/24', separated by spaces. `zone` is a conntrack zone
+    and `meter` is a meter number, and no declared interface uses either number.
 
-    `since` is higher for a NIC that joined later. If two members have the same MAC address or name, the first
-    member keeps it. If several hosts have the domain, for example after a migration, the report of the first
-    host counts. A host can forge `since`, so `intent/member_claims.py` corrects the order when the rows are
-    read.
+    `since` is higher for a NIC that joined later. The earliest NIC wins a conflict over a MAC address or a
+    name. If several hosts report the same VM, for example after a migration, the earliest report counts. A
+    host can forge `since`, so `intent/member_claims.py` corrects the order when the rows are read.
 
-    `name_rank` is the position of the domain among the domains that have the same name in the network. The
-    domain with the lowest rank has had the name longest, and the reference NETWORK/DOMAIN matches that
-    domain.
+    `name_rank` orders the VMs that have the same name in the network. The VM with the lowest rank has had the
+    name longest, and the reference NETWORK/DOMAIN matches that VM.
     """
 
     host: str
@@ -85,16 +86,16 @@ def effective(members: Iterable[Member]) -> list[Member]:
 
     If several hosts report the same NIC of a domain, the function returns the earliest report.
     """
-    first: dict[tuple[str, str], Member] = {}
-    for member in sorted(members, key=lambda one: (one.since, one.host, one.domain, one.mac)):
-        first.setdefault((member.domain, member.mac), member)
-    return list(first.values())
+    earliest_reports: dict[tuple[str, str], Member] = {}
+    for member in sorted(members, key=lambda report: (report.since, report.host, report.domain, report.mac)):
+        earliest_reports.setdefault((member.domain, member.mac), member)
+    return list(earliest_reports.values())
 
 
 class RefusedClaim(NamedTuple):
-    """A claim of `host` on a NIC that has no effect, and the reason.
+    """A host's report that it runs a VM's NIC, which vswitchctl has rejected for the given reason.
 
-    `temporary` is true if such a claim also appears for a short time while a VM moves between hosts.
+    `temporary` is true if such a report also appears briefly during a normal migration.
     """
 
     host: str
@@ -114,7 +115,7 @@ class RefusedClaim(NamedTuple):
 
     @property
     def remedy(self) -> str:
-        """Return what the operator should do."""
+        """Return advice for the operator on how to investigate the host's rejected report of a NIC."""
         return (
             f"unless the VM is migrating, check whether host '{self.host}' runs a copy of the VM. If you "
             "find no copy, the host has falsely reported the VM's location. An attacker may be using a "
@@ -123,9 +124,10 @@ class RefusedClaim(NamedTuple):
 
 
 class OwnNetwork(NamedTuple):
-    """A network of ours as libvirt should have it.
+    """The desired definition of a libvirt network that vswitchctl manages.
 
-    bridge: the device that libvirt makes for it. mtu: of its guests' NICs. portgroups: their names, sorted.
+    `bridge` is the Linux bridge that libvirt creates for the network. `mtu` is the MTU of the VMs' NICs.
+    `portgroups` contains the sorted names of the port groups.
     """
 
     name: str
@@ -136,17 +138,22 @@ class OwnNetwork(NamedTuple):
 
 
 def libvirt_names(topology: Topology) -> Mapping[str, str]:
-    """Network -> its name in libvirt, of those that are there."""
-    return {name: libvirt_name(name, one) for name, one in topology.networks.items() if one.libvirt}
+    """Return a mapping from each network that has the `libvirt` key to its name in libvirt."""
+    return {
+        name: libvirt_name(name, network) for name, network in topology.networks.items() if network.libvirt
+    }
 
 
 def libvirt_name(name: str, network: Network) -> str:
-    """'libvirt: true' stands for the network's own name."""
+    """Return the name of a network in libvirt. `libvirt: true` selects the name from the topology."""
     return name if network.libvirt in (None, OWN_NAME) else network.libvirt
 
 
 def network_uuid(topology: str, network: str) -> str:
-    """The UUID of a network in libvirt: our mark and a hash, as RFC 9562 section 5.8 has it (version 8)."""
+    """Return the libvirt UUID of a network, built from vswitchctl's prefix and a hash of the names.
+
+    The result is a version 8 UUID (RFC 9562 section 5.8).
+    """
     digest = hashlib.blake2b(f"{topology}/{network}".encode(), digest_size=10).digest()
     value = bytearray(_MARK + digest)
     value[6], value[8] = 0x80 | value[6] & 0x0F, 0x80 | value[8] & 0x3F
@@ -154,16 +161,19 @@ def network_uuid(topology: str, network: str) -> str:
 
 
 def is_ours(uuid: str) -> bool:
-    """Whether a libvirt network with this UUID was made by vswitchctl."""
+    """Check whether vswitchctl created the libvirt network with this UUID."""
     return uuid.replace("-", "").startswith(_MARK.hex()) and uuid[14:15] == "8"
 
 
 def network_bridge(topology: str, network: str) -> str:
-    """The Linux bridge that libvirt makes for a network, and puts TAPs into until they are plugged."""
+    """Return the name of the Linux bridge that libvirt creates for a network.
+
+    New TAP devices stay in this bridge until vswitchctl connects them to Open vSwitch.
+    """
     return device_name(topology, f"vs{network}", "libvirt")
 
 
 def node_name(text: str) -> str:
-    """The name of a domain as that of a node."""
+    """Convert the name of a libvirt domain to a valid node name."""
     name = re.sub(r"[^A-Za-z0-9_.-]", "-", text)[:NAME_MAX]
     return re.sub(r"^[^A-Za-z0-9]+", "", name) or "unnamed"

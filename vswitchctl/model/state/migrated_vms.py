@@ -1,4 +1,4 @@
-"""Reports of hosts on migrated guests, which left the host of their file. No I/O."""
+"""The reports that hosts store about VMs and namespaces that migrate between hosts."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 
 class Move(NamedTuple):
-    """A host's report that a node has migrated to another one.
+    """A host's report that a VM or namespace has migrated to another host.
 
-    number: of the node's migrations, from 1. base: the bridge that the file linked it to; linked to another
-    since, it is where the file says.
+    `number` counts the node's migrations, starting at 1. `base` is the bridge that the topology file linked
+    the node to at that time. If the file later links the node to a different bridge, the file overrides this
+    report.
     """
 
     host: str
@@ -21,10 +22,11 @@ class Move(NamedTuple):
 
 
 class Arrival(NamedTuple):
-    """A host's report that a guest of another host is there, or on its way: the switch-over may follow.
+    """A destination host's report that a migrating VM or namespace is arriving or has arrived.
 
-    ported: its port is made already. A guest that runs without one was started, or came, unseen. running: it
-    is not only on its way.
+    The network switch-over may follow this report. `ported` is true if the switch port already exists.
+    `running` is true if the VM already runs on the destination host. A VM runs without a port if the daemon
+    did not notice its start or migration.
     """
 
     host: str

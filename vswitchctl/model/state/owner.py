@@ -1,4 +1,4 @@
-"""The owner of a resource: the entity of a topology for which the resource exists."""
+"""Identify the topology object that owns a host resource, such as a port or a flow."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ OWNER_PREFIX = "vswitchctl:"
 
 
 class Owner(NamedTuple):
-    """The entity of a topology that a resource exists for, e.g. ('two-tenants', 'links/web1:eth0--br-a')."""
+    """The topology object that a resource belongs to, such as ('two-tenants', 'nodes/web1')."""
 
     topology: str
     entity: str

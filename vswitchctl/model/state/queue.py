@@ -1,4 +1,4 @@
-"""The desired QoS queues of a port. No I/O."""
+"""The data types for the desired QoS queues of a port."""
 
 from __future__ import annotations
 
@@ -9,18 +9,21 @@ from typing import NamedTuple
 from vswitchctl.model.state.owner import Owner
 
 SHOWN = 4
-"""Maximum number of a port's queues that are named one by one."""
+"""The maximum number of a port's queues that a message lists individually."""
 
 _UNITS = (("gbit", 10**9), ("mbit", 10**6), ("kbit", 10**3), ("bit", 1))
 
 
 def rate_text(bits: int) -> str:
-    """20_000_000 -> '20mbit', as a topology file has it."""
+    """Format a rate in bits per second in the syntax of the topology file, such as '20mbit'."""
     return next(f"{bits // size}{unit}" for unit, size in _UNITS if bits % size == 0)
 
 
 class Guarantee(NamedTuple):
-    """A queue with a guaranteed rate, in bit/s. number: OpenFlow's. owner: the interface that sends by it."""
+    """A queue that guarantees a minimum rate to the interface `owner`.
+
+    `number` is the OpenFlow queue ID, and `rate` is in bits per second.
+    """
 
     number: int
     rate: int
@@ -32,9 +35,11 @@ class Guarantee(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class QueuesSpec:
-    """The queues of a port. rate: of all of them together, in bit/s; 0: the speed of the device.
+    """The QoS queues of a port.
 
-    guaranteed: by number. All other packets share the port's default queue, which has no guarantee.
+    `rate` limits all queues together, in bits per second. A rate of 0 means the speed of the device.
+    `guaranteed` lists the queues with a minimum rate, sorted by queue ID. All other traffic shares the
+    default queue, which has no guarantee.
     """
 
     rate: int = 0
@@ -48,7 +53,7 @@ class QueuesSpec:
         return rate_text(self.rate) if self.rate else "the device's speed"
 
     def difference(self, wanted: QueuesSpec) -> str:
-        """What differs, queue by queue: 'queue of web1:eth0 at least 2mbit -> 5mbit'."""
+        """Describe how the port's maximum rate and its queues must change to match `wanted`."""
         parts = (
             [f"the maximum rate changes from {self.rate_text} to {wanted.rate_text}"]
             if self.rate != wanted.rate
@@ -57,9 +62,9 @@ class QueuesSpec:
         return ", ".join([*parts, *_few(list(self._queues_that_differ(wanted)))])
 
     def _queues_that_differ(self, wanted: QueuesSpec) -> Iterator[str]:
-        current, after = ({queue.number: queue for queue in spec.guaranteed} for spec in (self, wanted))
-        for number in sorted(current.keys() | after.keys()):
-            present, needed = current.get(number), after.get(number)
+        current, desired = ({queue.number: queue for queue in spec.guaranteed} for spec in (self, wanted))
+        for number in sorted(current.keys() | desired.keys()):
+            present, needed = current.get(number), desired.get(number)
             if present != needed:
                 yield (
                     f"the guaranteed rate of queue {number} changes from '{present or 'none'}' to "

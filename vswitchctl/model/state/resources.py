@@ -1,7 +1,8 @@
-"""Resources on a host, desired or observed: one frozen value per resource, keyed. No I/O.
+"""The immutable data types for the desired and the observed network resources of a host.
 
-The keyed diff compares `desired[key] == observed[key]`, so a value holds exactly what we set and nothing
-that the system adds by itself (ifindex, counters, link-local addresses, ...).
+The daemon finds changes by comparing `desired[key]` with `observed[key]`. A value therefore contains only the
+settings that vswitchctl controls. It omits whatever the system adds, such as the ifindex, counters and
+link-local addresses.
 """
 
 from __future__ import annotations
@@ -23,37 +24,44 @@ if TYPE_CHECKING:
     from vswitchctl.model.switch import NextHopProbe
 
 OWNER_KEY = "vswitchctl"
-"""`external_ids:vswitchctl=<topology>/<entity>` in OVSDB; `vswitchctl:<topology>/<entity>` as ifalias."""
+"""The key in `external_ids` that marks an OVSDB row as owned by vswitchctl.
+
+The value is '<topology>/<entity>'. A kernel device has the ifalias 'vswitchctl:<topology>/<entity>' instead.
+"""
 
 ROUTE_PROTOCOL = 0x76
-"""'v': rtm_protocol and ifa_proto of routes and addresses we set; rtnetlink(7), above RTPROT_STATIC."""
+"""The protocol number that marks vswitchctl's routes (rtm_protocol) and addresses (ifa_proto).
+
+The number is ASCII 'v', and lies in the range above RTPROT_STATIC (see rtnetlink(7)).
+"""
 
 ROOT = ""
 """The network namespace that the daemon runs in."""
 
 
 def whole_topology(name: str) -> Owner:
-    """Return the owner of a failure that concerns all entities of a topology."""
+    """Return an `Owner` that stands for a whole topology, for failures that affect all its objects."""
     return Owner(name, "topology")
 
 
 @lru_cache(maxsize=65536)
 def parse_owner(text: str) -> Owner | None:
-    """'two-tenants/nodes/web1' -> Owner('two-tenants', 'nodes/web1'); None where it is not such a text."""
+    """Parse a text such as 'two-tenants/nodes/web1' into an `Owner`, or return None if it is invalid."""
     topology, slash, entity = text.removeprefix(OWNER_PREFIX).partition("/")
     return Owner(topology, entity) if slash and topology and entity else None
 
 
 def parse_alias(alias: str | None) -> Owner | None:
-    """The owner an ifalias names, or None where the link is not ours."""
+    """Return the owner in a device's ifalias, or None if vswitchctl has not marked the device."""
     return parse_owner(alias) if alias and alias.startswith(OWNER_PREFIX) else None
 
 
 @dataclass(frozen=True, slots=True)
 class RouteSpec:
-    """A route inside a namespace: destination in CIDR form and gateway address.
+    """A route to the CIDR destination `to` through the gateway `via`.
 
-    device: of a destination that is on the link, where `via` is ''. The kernel names it by another number.
+    A directly connected route has an empty `via`, and names a `device` instead. Comparisons ignore `device`,
+    because the kernel identifies the device by its index.
     """
 
     to: str
@@ -63,7 +71,10 @@ class RouteSpec:
 
 @dataclass(frozen=True, slots=True)
 class NamespaceSpec:
-    """A named network namespace (/run/netns/NAME), loopback up, with its routes. The mark is lo's ifalias."""
+    """A named network namespace (/run/netns/NAME) and its routes.
+
+    The owner is recorded in the ifalias of the namespace's loopback device.
+    """
 
     owner: Owner
     routes: frozenset[RouteSpec] = frozenset()
@@ -72,9 +83,9 @@ class NamespaceSpec:
 
 @dataclass(frozen=True, slots=True)
 class LinuxBridgeSpec:
-    """A Linux bridge in the root namespace, up; without STP, and flooding multicast (no snooping).
+    """A Linux bridge in the root namespace. By default, STP and multicast snooping are disabled.
 
-    learning: it learns MAC addresses; set when it is made.
+    `learning` enables MAC learning, and is applied only when the bridge is created.
     """
 
     owner: Owner
@@ -87,10 +98,14 @@ class LinuxBridgeSpec:
 
 @dataclass(frozen=True, slots=True)
 class VethEnd:
-    """One end of a veth pair, up. `namespace` is ROOT ('') or a namespace name.
+    """One device of a veth pair. The device is always up.
 
-    mac:  None where the kernel chooses. addresses: CIDR texts. master: a Linux bridge in the root namespace.
-    tx_checksum: False where frames enter a userspace datapath (which takes the partial checksum as it is).
+    - `namespace` is the name of a network namespace, or '' for the daemon's namespace.
+    - `mac` is None if the kernel chooses the MAC address.
+    - `master` is the Linux bridge in the root namespace that the device is attached to, if any.
+    - `addresses` contains IP addresses in CIDR form.
+    - `tx_checksum` is false if the frames enter the userspace datapath, which does not complete offloaded
+      checksums.
     """
 
     namespace: str
@@ -104,7 +119,7 @@ class VethEnd:
 
 @dataclass(frozen=True, slots=True)
 class VethSpec:
-    """A veth pair. Both ends carry the owner as ifalias; ends are in a stable order."""
+    """A veth pair, with its two devices in a stable order. Both devices have the owner as ifalias."""
 
     owner: Owner
     a: VethEnd
@@ -113,10 +128,10 @@ class VethSpec:
 
 @dataclass(frozen=True, slots=True)
 class TunSpec:
-    """A persistent TUN device in a namespace of ours, up, which forwards IPv4 and IPv6.
+    """A persistent TUN device in a namespace that forwards IPv4 and IPv6 packets.
 
-    The mark is its ifalias. user: the user id that may open it, None for root alone. kept: it stays when the
-    program closes it.
+    The owner is recorded in the device's ifalias. `user` is the ID of the user that may open the device, or
+    None if only root may. `kept` is true if the device persists after a program closes it.
     """
 
     owner: Owner
@@ -131,10 +146,11 @@ class TunSpec:
 
 @dataclass(frozen=True, slots=True)
 class TapSpec:
-    """A virtual machine's TAP, up, that is our port, or one of a Linux bridge that we put it into.
+    """A VM's TAP device that vswitchctl has attached to Open vSwitch or to a Linux bridge.
 
-    master: that Linux bridge, '' for none. The mark is its ifalias, with `former`: the Linux bridge it was
-    taken from and goes back to, '' for none.
+    `master` is the Linux bridge that vswitchctl attaches the TAP to, if any. `former` is the TAP's original
+    Linux bridge, if any, to which vswitchctl later returns the TAP. The device's ifalias records the owner
+    and `former`.
     """
 
     owner: Owner
@@ -145,9 +161,9 @@ class TapSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostPortSpec:
-    """The device that the host uses in place of an uplink's, which is a port of the kernel's datapath.
+    """The device that carries the host's own traffic while its NIC is a port of the kernel datapath.
 
-    moved: it has the uplink's MAC address, and the host's IP addresses and routes are on it.
+    `moved` is true if the device has taken over the NIC's MAC address, IP addresses and routes.
     """
 
     owner: Owner
@@ -157,13 +173,17 @@ class HostPortSpec:
 
 @dataclass(frozen=True, slots=True)
 class UnderlaySpec:
-    """This host's tunnel endpoint (VTEP): the addresses of a `device`, which is `up`, and of its bridge.
+    """The configuration of this host's tunnel endpoint (VTEP) on the underlay device `device`.
 
-    A userspace datapath ends tunnels only at addresses of its own bridges, so there is one with the device as
-    a port, and its own device, which is down, has the same `addresses`; the host goes on using the first. The
-    kernel's datapath needs no bridge: then there are none. on_device: those that the device has, and that
-    tunnels need. routes: Open vSwitch's, to each other end; `via` '' where that is in the subnet.
-    kernel_routes: the kernel's, likewise, to those outside the subnet.
+    The userspace datapath terminates tunnels only at the addresses of its own bridges. The underlay device is
+    therefore a port of a dedicated bridge, whose internal device gets the same addresses but stays down. The
+    host keeps using the underlay device. The kernel datapath needs no such bridge.
+
+    - `addresses` contains the addresses of the bridge, and is empty if no bridge is needed.
+    - `on_device` contains the addresses on the underlay device that the tunnels need.
+    - `routes` contains Open vSwitch's route to each tunnel peer. `via` is empty for a peer in the same
+      subnet.
+    - `kernel_routes` contains the kernel's routes to the peers in other subnets.
     """
 
     owner: Owner = field(compare=False)
@@ -176,29 +196,34 @@ class UnderlaySpec:
 
     @property
     def has_bridge(self) -> bool:
-        """Whether Open vSwitch ends tunnels itself."""
+        """Check whether the underlay has a bridge, which the userspace datapath needs for tunnels."""
         return bool(self.addresses)
 
 
 def carries_tunnels(owner: Owner) -> bool:
-    """Whether a bridge is a host's underlay."""
+    """Check whether the bridge with this owner is an underlay bridge, which carries a host's tunnels."""
     return owner.entity.startswith("hosts/")
 
 
 def carries_bond(owner: Owner, bridge: str) -> bool:
-    """Whether a bridge is that of an uplink's bond: those that the file names have the name of their node."""
+    """Check whether a bridge is the dedicated bridge of a bonded uplink.
+
+    Unlike a bridge from the topology file, such a bridge does not have the name of the node that owns it.
+    """
     return owner.entity.startswith("nodes/") and owner.entity != f"nodes/{bridge}"
 
 
 @dataclass(frozen=True, slots=True)
 class OvsBridgeSpec:
-    """An Open vSwitch bridge: fail_mode=secure, no controller, MAC learning by our flows alone.
+    """An Open vSwitch bridge with fail_mode=secure that connects to no controller.
 
-    hwaddr: the MAC of its own device, where it `carries_tunnels`; '' for any.
+    MAC learning is left to the flows that vswitchctl installs.
 
-    drift: what was altered by hand, e.g. 'fail_mode=standalone'; '' in every desired bridge.
-    listens: where it takes OpenFlow sessions from other machines, 'pssl:6653:198.51.100.7'; '' for nowhere.
-    mac_ageing: seconds that it remembers a MAC, where it `carries_bond`; 0 elsewhere.
+    - `drift` describes manual changes, such as 'fail_mode=standalone'. It is empty in the desired state.
+    - `hwaddr` is the MAC address of an underlay bridge. An empty value allows any address.
+    - `listens` is the address for OpenFlow connections from other hosts, if any, such as
+      'pssl:6653:198.51.100.7'.
+    - `mac_ageing` is the MAC ageing time of a bond's bridge in seconds, and 0 for other bridges.
     """
 
     owner: Owner
@@ -210,7 +235,7 @@ class OvsBridgeSpec:
 
     @property
     def far(self) -> bool:
-        """Whether it is on a machine without a daemon."""
+        """Check whether the bridge is on a remote switch, which runs no vswitchctl daemon."""
         return bool(self.listens)
 
 
@@ -221,11 +246,11 @@ class PortKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VifMarks:
-    """The external_ids of a virtual machine's port, in its Interface (ovs-vswitchd.conf.db(5)).
+    """The external_ids in the Interface row of a VM's port (see ovs-vswitchd.conf.db(5)).
 
-    domain: its name, for when libvirt does not answer.
-    former: the Open vSwitch bridge, and VLAN, where libvirt had put the port, and where it goes back, 'theirs
-    tag=5'; '' for none.
+    `domain` records the VM's name for times when libvirt does not respond. `former` is the Open vSwitch
+    bridge and the VLAN that libvirt had given to the port, if any, such as 'br0 tag=5'. vswitchctl later
+    returns the port to that bridge.
     """
 
     iface_id: str
@@ -236,7 +261,10 @@ class VifMarks:
 
 
 class TunnelSpec(NamedTuple):
-    """The ends of a tunnel, ovs-vswitchd.conf.db(5) "Tunnel Options". port: UDP, at both."""
+    """The local and the remote IP address of a tunnel, and the UDP port that both sides use.
+
+    See "Tunnel Options" in ovs-vswitchd.conf.db(5).
+    """
 
     local: str
     remote: str
@@ -244,26 +272,31 @@ class TunnelSpec(NamedTuple):
 
 
 class BondSpec(NamedTuple):
-    """A bond, ovs-vswitchd.conf.db(5) "Bonding Configuration". lacp: 'active', 'passive' or 'off'."""
+    """The settings of an Open vSwitch bond. `lacp` is 'active', 'passive' or 'off'.
+
+    See "Bonding Configuration" in ovs-vswitchd.conf.db(5).
+    """
 
     members: tuple[str, ...]
     mode: str
     lacp: str
 
     def __str__(self) -> str:
-        """As plans and drift show it: 'eth1 + eth2, balance-tcp, LACP active'."""
+        """Describe the bond for plans and drift reports, as in 'eth1 + eth2, balance-tcp, LACP active'."""
         lacp = "" if self.lacp == "off" else f"LACP {self.lacp or 'altered'}"
         return ", ".join(filter(None, (" + ".join(self.members), self.mode, lacp)))
 
 
 @dataclass(frozen=True, slots=True)
 class OvsPortSpec:
-    """A port with one interface of the same name.
+    """An Open vSwitch port. Unless the port is a bond, it has one interface with the same name.
 
-    type: '' for a device of the system; 'patch' has a `peer`, 'vxlan' and 'geneve' a `tunnel`. vif: of a
-    virtual machine's port. queues: None where Open vSwitch leaves the device's qdisc alone. heartbeat: the
-    number with which Open vSwitch sends heartbeats there, None where it sends none. drift: what was altered
-    by hand, e.g. 'tag=5'; '' in every desired port. bond: it has these devices, and none of its own name.
+    - `type` is empty for a kernel device. A 'patch' port has a `peer`, and a 'vxlan' or 'geneve' port has a
+      `tunnel`.
+    - `drift` describes manual changes, such as 'tag=5'. It is empty in the desired state.
+    - `vif` is set for the port of a VM, and `bond` is set for a bond.
+    - `queues` is None if Open vSwitch must not change the device's qdisc.
+    - `heartbeat` is the sender ID in the port's heartbeats, or None if the port sends no heartbeats.
     """
 
     owner: Owner
@@ -277,7 +310,7 @@ class OvsPortSpec:
     bond: BondSpec | None = None
 
     def devices(self, name: str) -> tuple[str, ...]:
-        """The system's devices that the port of that name has."""
+        """Return the kernel devices that the port `name` uses. Patch and tunnel ports use no device."""
         if self.type:
             return ()
         return (name,) if self.bond is None else self.bond.members
@@ -285,10 +318,10 @@ class OvsPortSpec:
 
 @dataclass(frozen=True, slots=True)
 class NetlinkState:
-    """What the kernel holds.
+    """The network resources in the kernel, such as namespaces, Linux bridges and veth pairs.
 
-    Keys: namespace, bridge or TAP name; of a TUN its namespace, of a veth pair the owner's text, of an
-    underlay its bridge, of a host's port the uplink's device.
+    Namespaces, bridges and TAPs are indexed by name. `veths` is indexed by `Owner.text`, `tuns` by namespace,
+    `underlays` by bridge name, and `host_ports` by uplink device.
     """
 
     namespaces: dict[str, NamespaceSpec] = field(default_factory=dict)
@@ -302,10 +335,11 @@ class NetlinkState:
 
 @dataclass(frozen=True, slots=True)
 class ServiceSpec:
-    """The files of a network's DHCP and DNS service, a dnsmasq in a namespace of ours.
+    """The configuration of the dnsmasq process that provides DHCP and DNS for a network.
 
-    settings: of --conf-file. reservations: of --dhcp-hostsfile. options: of --dhcp-optsfile. names: as
-    hosts(5). resolvers: addresses that queries for other names are passed on to; 'host': those of this host.
+    `settings`, `reservations` and `options` are the contents of the files for --conf-file, --dhcp-hostsfile
+    and --dhcp-optsfile. `names` holds the DNS names in the format of hosts(5). `resolvers` lists the upstream
+    DNS servers, and the entry 'host' stands for the host's own DNS servers.
     """
 
     owner: Owner
@@ -318,7 +352,7 @@ class ServiceSpec:
 
 @dataclass(frozen=True, slots=True)
 class OvsState:
-    """What Open vSwitch holds."""
+    """The desired or the observed bridges and ports of Open vSwitch."""
 
     bridges: dict[str, OvsBridgeSpec] = field(default_factory=dict)
     ports: dict[PortKey, OvsPortSpec] = field(default_factory=dict)
@@ -326,7 +360,7 @@ class OvsState:
 
 @dataclass(frozen=True, slots=True)
 class Foreign:
-    """Something on the host that is not ours: reported, never touched."""
+    """A resource that another program created. vswitchctl reports the resource, but never changes it."""
 
     kind: str
     name: str
@@ -334,10 +368,13 @@ class Foreign:
 
 
 class Device(NamedTuple):
-    """What we need to know of a device that is not ours. tap: or TUN.
+    """The state of a network device that vswitchctl did not create.
 
-    addresses: global ones, with their prefixes. given: those of them that it has from us.
-    peers: the other ends on this host of veth pairs that end at it, or at its ports if it is a Linux bridge.
+    - `tap` is true for a TAP or TUN device.
+    - `addresses` contains the global IP addresses with their prefix lengths.
+    - `given` contains the addresses that vswitchctl has added to the device.
+    - `peers` contains the device's veth peer on this host. For a Linux bridge, it contains the veth peers of
+      the bridge's ports.
     """
 
     tap: bool
@@ -351,15 +388,20 @@ class Device(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ObservedNetlink:
-    """`owned` carries our mark. `broken` are veth pairs of ours with an end missing: key -> surviving ends.
+    """The network state that was read from the kernel through netlink.
 
-    devices: every device name in the root namespace -> owner or None (for conflicts and for uplinks).
-    namespaces: every name under /run/netns -> owner or None.
-    unopened: devices in the root namespace without the promiscuous mode that a switch's ports have.
-    taps: every TUN or TAP device in the root namespace -> the Linux bridge it is a port of, '' for none.
-    foreign_bridges: Linux bridges in the root namespace that are not ours.
-    addressed: devices there that are not ours; of TUN and TAP devices only those with an address.
-    routes: ours there, where a device of others has an address from us.
+    - `owned` contains the resources that are marked as owned by vswitchctl.
+    - `broken` maps each of vswitchctl's veth pairs that lacks a device to the remaining devices.
+    - `namespaces` maps every name in /run/netns to its owner, or to None.
+
+    The other fields describe only the root namespace:
+
+    - `devices` maps every device to its owner, or to None. It is used to find name conflicts and uplinks.
+    - `unopened` contains the devices that lack the promiscuous mode of a switch port.
+    - `taps` maps every TUN or TAP device to its Linux bridge, or to ''.
+    - `foreign_bridges` contains the Linux bridges that vswitchctl did not create.
+    - `addressed` holds the devices that vswitchctl did not create, except TUNs and TAPs without an address.
+    - `routes` contains vswitchctl's routes, if vswitchctl has added an address to such a device.
     """
 
     owned: NetlinkState
@@ -375,14 +417,19 @@ class ObservedNetlink:
 
 @dataclass(frozen=True, slots=True)
 class ObservedOvs:
-    """`owned` carries our mark. ofports: of every port of an owned bridge that has one (> 0).
+    """The state that was read from the Open vSwitch database.
 
-    errors: Interface.error texts. names: every bridge and port name -> owner or None.
-    datapath_types: what this vswitchd offers. foreign: bridges, and ports on our bridges, of others.
-    foreign_ports: foreign port -> its bridge and VLAN, 'theirs tag=5'. down: tunnels that carry nothing (BFD)
-    -> whether they did since ovs-vswitchd has them; likewise devices without a link, and bonds of such alone.
-    heard: port with heartbeats -> the numbers of other hosts that it hears. bonds: the state of
-    those that are ours.
+    - `owned` contains the bridges and ports that are marked as owned by vswitchctl.
+    - `ofports` holds the valid OpenFlow port numbers on vswitchctl's bridges.
+    - `errors` holds the `error` column of each failed interface.
+    - `names` maps every bridge and port name to its owner, or to None.
+    - `datapath_types` contains the datapaths that ovs-vswitchd supports.
+    - `foreign` lists the bridges of other programs, and their ports on vswitchctl's bridges.
+    - `foreign_ports` maps each port of another program to its bridge and VLAN, such as 'br0 tag=5'.
+    - `down` contains the tunnels that BFD reports as down, and the devices and bonds without any link. The
+      value is true if the port has worked since ovs-vswitchd added it.
+    - `heard` maps each heartbeat port to the IDs of the hosts whose heartbeats arrive.
+    - `bonds` holds the state of vswitchctl's bonds.
     """
 
     owned: OvsState
@@ -399,9 +446,10 @@ class ObservedOvs:
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """Why an entity is not as declared, where no change failed and none is pending.
+    """The reason why a topology object does not work as declared, although all changes were applied.
 
-    status: 'failed' where policy is not enforced. 'in-sync' where all is set up, and yet not all will work.
+    The status 'failed' means that a policy is not enforced. The status 'in-sync' means that the object is
+    fully configured, but has a limitation.
     """
 
     status: Literal["pending", "stale", "bypasses", "failed", "in-sync"]
@@ -409,11 +457,13 @@ class Remark:
 
 
 class TunnelEnds(NamedTuple):
-    """What a topology's tunnels need of a host's underlay. owner: the host.
+    """The underlay configuration that a topology's tunnels need on the host `owner`.
 
-    device: towards the others, '' where the file names none. address: theirs, on that device, and mtu what it
-    has to carry. routes, udp_ports: to the other ends of tunnels of the userspace datapath, and where those
-    listen; none where there are none. kernel_routes: to the other ends of the kernel's.
+    - `device` is the underlay device, and is empty if the topology file names no device.
+    - `address` is the local tunnel address, and `mtu` is the MTU that the device must support.
+    - `routes` and `udp_ports` hold the routes to the peers and the UDP ports of the tunnels on the userspace
+      datapath.
+    - `kernel_routes` holds the routes to the peers of the tunnels on the kernel datapath.
     """
 
     owner: Owner
@@ -426,10 +476,11 @@ class TunnelEnds(NamedTuple):
 
 
 class AnsweredGateway(NamedTuple):
-    """Addresses on the physical LAN behind a port, that this host answers for: a gateway's, and those of NAT.
+    """The gateway and NAT addresses for which this host is the active host on a physical LAN.
 
-    addresses: (version, address). heard: which other hosts are there. macs: further MACs that this host alone
-    has there, though it never sends from them.
+    `addresses` contains (IP version, address) pairs. `heard` contains the IDs of the other hosts whose
+    heartbeats arrive. `macs` lists additional MAC addresses at which only this host receives frames, but from
+    which it never sends.
     """
 
     owner: Owner
@@ -444,19 +495,23 @@ class AnsweredGateway(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DesiredState:
-    """Everything a host should hold. `flows`: bridge name -> its flow table.
+    """The complete network configuration that a host should have.
 
-    cookies: as `pipeline.cookies.owners_of` gives them, so that every flow explains itself.
-    pending: owner -> why something of it is not there yet (an ofport not assigned, ...).
-    meters: bridge name -> meter id -> its value (`model/meter.py`). meter_owners: (bridge, id) -> owner.
-    remarks: of virtual machines that do not run, ...: nothing waits for these.
-    tunnels: port -> the pair of bridges, in order, that it joins, and their topology.
-    ends: what the tunnels of each topology need here. uplinks: devices on bridges of the kernel's datapath.
-    services: namespace -> the DHCP and DNS service that runs there.
-    answered: gateways on physical LANs that this host answers for. lan_uplinks: port -> bridge and uplink, in
-    order, and their topology, of uplinks to LANs of several hosts.
-    faults: topology -> why it does not compile. See `reconcile/faulty_topologies.py`.
-    `next_hop_probes` lists the next hops that the health monitor of this host probes.
+    - `flows` maps each bridge to its flow table.
+    - `cookies` maps flow cookies to topology objects (see `pipeline.cookies.owners_of`).
+    - `pending` maps each incomplete object to the reason, such as a missing OpenFlow port number.
+    - `meters` holds the encoded meters (see `model/meter.py`), and `meter_owners` holds their owners. Both
+      are indexed by bridge and meter ID.
+    - `remarks` describes conditions that an apply does not wait for, such as a VM that is not running.
+    - `tunnels` maps each tunnel port to its topology and the sorted names of its two bridges.
+    - `ends` lists the underlay configuration that the tunnels of each topology need.
+    - `uplinks` contains the uplink devices on the kernel datapath.
+    - `answered` contains the gateways on physical LANs for which this host is the active host.
+    - `lan_uplinks` maps each uplink port on a multi-host LAN to its topology and the sorted names of its
+      bridge and uplink.
+    - `services` maps each namespace to the DHCP and DNS service that runs in it.
+    - `faults` maps each topology that does not compile to the error (see `reconcile/faulty_topologies.py`).
+    - `next_hop_probes` lists the next hops that the health monitor of this host probes.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -477,27 +532,31 @@ class DesiredState:
     next_hop_probes: tuple[NextHopProbe, ...] = ()
 
     def answers_for(self, topology: str, network: str) -> bool:
-        """Whether this host answers for a network's gateway on its physical LAN."""
+        """Check whether this host is the active gateway host of a network on its physical LAN."""
         owner = Owner(topology, f"networks/{network}")
         return any(gateway.owner == owner for gateway in self.answered)
 
     @property
     def towards(self) -> Mapping[PortKey, str]:
-        """Port of a tunnel -> the bridge at its other end."""
+        """Return a mapping from each tunnel port to the bridge at the remote end of the tunnel."""
         return {key: b if a == key.bridge else a for key, (_, a, b) in self.tunnels.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Facts about the host, the compiler's only input beside the intent.
+    """The observed state of the host. The compiler reads only this state and the stored topologies.
 
-    ofports: (bridge, port) -> OpenFlow port number. system_datapath: the openvswitch kernel module is usable.
-    vms: virtual machines, and where their NICs are. linux_bridges: those of others. host: its name, which
-    decides what of a topology is here. devices: those that are not ours. carried: zones with transferred
-    connections, which have the mark CARRIED or RENEWED (`model.conntrack`). used: how the host itself uses
-    devices that are no ports of the kernel's datapath yet, and are to become some. heard: see `ObservedOvs`.
-    moved: devices with a port that the host uses in their place.
-    missing_modules: the modules of NAT helpers that the kernel cannot load.
+    - `ofports` maps (bridge, port) to the OpenFlow port number.
+    - `system_datapath` is true if the openvswitch kernel module is usable.
+    - `vms` describes the VMs and their NICs.
+    - `linux_bridges` and `devices` hold the Linux bridges and devices that vswitchctl did not create.
+    - `host` is the host's name, which selects the local part of each topology.
+    - `carried` contains the conntrack zones that have connections transferred from another host. Such
+      connections have the mark CARRIED or RENEWED (see `model/state/conntrack.py`).
+    - `used` describes how the host uses the devices that are about to become ports of the kernel datapath.
+    - `heard` maps each heartbeat port to the IDs of the hosts whose heartbeats arrive.
+    - `moved` contains the uplink devices for which the host uses a substitute device, such as 'eth0-host'.
+    - `missing_modules` contains the NAT helper modules that the kernel cannot load.
     """
 
     ofports: Mapping[PortKey, int] = field(default_factory=dict)
@@ -515,9 +574,11 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class PortQueue:
-    """A queue of a port's QoS. qos: its type. ours: it carries our mark. number: None of the QoS itself.
+    """A Queue row or the QoS row of a port in the Open vSwitch database.
 
-    config: other_config of the queue, or of the QoS. owner: the interface that sends by it, of ours.
+    `qos` is the QoS type. `ours` is true if vswitchctl created the row. `number` is the queue ID, and is None
+    for the QoS row. `config` is the row's other_config column. `owner` is the interface for which vswitchctl
+    created the queue.
     """
 
     port: PortKey

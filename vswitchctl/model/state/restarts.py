@@ -1,4 +1,4 @@
-"""Restarts of this host's processes that ended unexpectedly, and failed restarts. No I/O."""
+"""Describe the restarts of crashed processes, and detect processes that keep crashing."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ from typing import Final, NamedTuple
 from vswitchctl.time_scale import scaled
 
 OFTEN: Final = 3
-"""Restarts of one process within LATELY_SECONDS that are a fault of their own."""
+"""A process is reported as faulty if it is restarted this many times within `LATELY_SECONDS`."""
 
 LATELY_SECONDS: Final = scaled(600.0)
 
 
 class Restart(NamedTuple):
-    """A start of a process that had ended. number: counts from 1. time: seconds since 1970.
+    """An attempt to restart a process that has exited.
 
-    log: the file where the process says more. failure: why it did not start; '' where it was started.
+    `number` counts the attempts from 1, and `time` is in seconds since 1970. `log` is the path of the
+    process's log file. `failure` is the error message, and is empty if the restart succeeded.
     """
 
     number: int
@@ -27,20 +28,20 @@ class Restart(NamedTuple):
 
 
 def restart_problems(restarts: Iterable[Restart], now: float) -> dict[str, tuple[str, str]]:
-    """Processes that keep ending, or cannot be started: name -> what is wrong, and the log to read."""
+    """Return (problem, log file) for each process that keeps exiting or cannot be restarted."""
     by_name: dict[str, list[Restart]] = {}
     for restart in restarts:
         by_name.setdefault(restart.process, []).append(restart)
     problems = {}
-    for name, own in by_name.items():
-        last = own[-1]
-        times = sum(entry.time > now - LATELY_SECONDS and not entry.failure for entry in own)
+    for name, attempts in by_name.items():
+        last = attempts[-1]
+        recent_count = sum(entry.time > now - LATELY_SECONDS and not entry.failure for entry in attempts)
         if last.failure:
             problems[name] = (f"process {name} exited and cannot be restarted: {last.failure}", last.log)
-        elif times >= OFTEN:
+        elif recent_count >= OFTEN:
             minutes = round(LATELY_SECONDS / 60)
             problems[name] = (
-                f"process {name} keeps exiting: {times} restarts in {minutes} minutes",
+                f"process {name} keeps exiting: {recent_count} restarts in {minutes} minutes",
                 last.log,
             )
     return problems
