@@ -6,7 +6,13 @@ from contextvars import ContextVar
 from typing import Final
 
 ACTING: ContextVar[str] = ContextVar("acting", default="")
-"""'uid 0', or 'token NAME'. Threads that work for a request see it, too (anyio copies the context)."""
+"""The caller of the current API request, such as 'uid 0' or 'token NAME'.
+
+The request's worker threads also see the value, because anyio copies the context.
+"""
 
 MAX_WRITE_WAIT: Final = 3600.0
-"""The largest value of the parameter `wait` of a write, in seconds. The time scale does not change it."""
+"""The maximum value of the `wait` parameter of an API write request, in seconds.
+
+The factor that scales other timeouts does not apply to this limit.
+"""

@@ -9,13 +9,14 @@ from pydantic import BaseModel, ConfigDict, Field
 
 
 class View(BaseModel):
-    """A response of the API.
+    """The base class of all API responses (views).
 
-    `owner` is a template that is filled with the view's fields, and names the entity that the view describes.
-    The tenant that owns this entity can see the view. If `owner` is empty, no tenant can see the view.
+    `owner` is a template, such as 'acls/{acl}', that names the topology object that the view describes. The
+    template is filled with the view's fields. The tenant that owns the object can see the view. If `owner` is
+    empty, no tenant can see the view.
 
-    `own_names` lists the fields that contain entity names. Each such field is named after the section of its
-    entities. In these fields, a tenant sees only its own entities.
+    `own_names` lists the fields that contain names of topology objects. Each such field is named after a
+    section of the topology file, such as `acls`. In these fields, a tenant sees only its own objects.
 
     pydantic builds the validator of a view on first use, because most processes use only a few views.
     """
@@ -27,24 +28,28 @@ class View(BaseModel):
 
 
 class RequestBody(View):
-    """What a caller sends. Its validator is built at once, with the route that takes it.
+    """The base class of API request bodies, whose validators are built immediately.
 
-    FastAPI silences a warning of pydantic meanwhile, but not later.
+    FastAPI suppresses a pydantic warning while it sets up a route. A validator that was built later would
+    emit that warning.
     """
 
     model_config = ConfigDict(defer_build=False)
 
 
 class OnHost(View):
-    """Something of one host. Lists of such views are of all hosts (`api/fan_out.py`)."""
+    """The base class of API views that describe an object on one host.
+
+    `api/fan_out.py` merges the lists of such views from all hosts.
+    """
 
     host: str = Field("", description="The host that the object is on.")
 
 
 class Counted(OnHost):
-    """An object with counters on several hosts, which are added up. host: '' of their sum.
+    """The base class of API views whose packet and byte counters are summed over all hosts.
 
-    identity: fields that identify it on each.
+    `identity` names the fields that identify the same object on every host. In a sum, `host` is empty.
     """
 
     identity: ClassVar[tuple[str, ...]]
@@ -53,7 +58,7 @@ class Counted(OnHost):
     bytes: int = 0
 
     def plus(self, other: Self) -> Self:
-        """The sum with another host's counters."""
+        """Return a copy of this view with the packet and byte counters of another host added."""
         counts = {"packets": self.packets + other.packets, "bytes": self.bytes + other.bytes}
         return self.model_copy(update={"host": "", **counts})
 

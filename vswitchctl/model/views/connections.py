@@ -1,4 +1,4 @@
-"""API views of conntrack entries, the MAC table (FDB), meters (rate limits) and queues. No I/O."""
+"""API views of conntrack entries, the MAC table (FDB), meters (rate limits) and queues."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ from vswitchctl.model.views.common import OnHost, View
 
 @dataclass(frozen=True, slots=True)
 class ConnectionQuery:
-    """A filter of connections. Conditions that are None, or '', are none; all others have to hold.
+    """A filter for connections. A connection must match every field that is neither None nor empty.
 
-    interface: 'web1:eth0' or its node. address: an address or a subnet, of either side. port: likewise.
-    state: of TCP and SCTP, in any case of letters.
+    `interface` is an interface such as 'web1:eth0', or a node. `address` is an IP address or a subnet.
+    `address` and `port` match either side of a connection. `state` is a TCP or SCTP state, and is
+    case-insensitive.
     """
 
     topology: str | None = None
@@ -29,7 +30,7 @@ class ConnectionQuery:
 
     @property
     def whole_zones(self) -> bool:
-        """Whether it selects every connection of its interfaces."""
+        """Check whether the filter matches all connections of the selected interfaces."""
         return not (self.protocol or self.address or self.state) and self.port is None
 
     @property
@@ -139,7 +140,7 @@ MacKind = Literal["declared", "learned", "refused"]
 
 @dataclass(frozen=True, slots=True)
 class MacQuery:
-    """A filter of MACs; conditions that are None are none."""
+    """A filter for MAC table entries. An entry must match every field that is not None."""
 
     topology: str | None = None
     tenant: str | None = None

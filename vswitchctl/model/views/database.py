@@ -1,4 +1,4 @@
-"""Status of the intent database and of its Raft cluster: leader, members, majority (quorum). No I/O."""
+"""API views of the intent database and its Raft cluster: the leader, the members and the quorum."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from pydantic import Field
 from vswitchctl.model.views.common import View
 
 FAILED: Final = "failed"
-"""State of a server that could not write its log, ovsdb/raft.c: it stores nothing more."""
+"""The state of a database server that could not write its Raft log (see ovsdb/raft.c).
+
+A server in this state stores no further changes.
+"""
 
 
 class MemberView(View):

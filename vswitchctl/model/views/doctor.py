@@ -1,4 +1,4 @@
-"""Findings of `doctor`, the health check of a host, as the API and the command line show them. No I/O."""
+"""API views of the results of `vswitchctl doctor`, which checks the setup of a host."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""API views of declared entities, of generations and of validation: frozen pydantic models. No I/O."""
+"""API views of topology objects, of a topology's version history and of validation results."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from vswitchctl.model.views.topology import TopologyDocument
 
 
 class DeclaredView(View):
-    """An entity that a topology declares. entity: as owners and sources name it."""
+    """The base class of API views that describe an object in a topology, such as a network or a router."""
 
     owner = "{entity}"
 

@@ -1,4 +1,4 @@
-"""Events of the API's event stream, and the filters of its subscribers. No I/O."""
+"""The events in the API's event stream, and the filters with which subscribers select events."""
 
 from __future__ import annotations
 
@@ -73,7 +73,10 @@ FieldValue = str | int | float | bool
 
 @dataclass(frozen=True, slots=True)
 class NewEvent:
-    """An event before it gets its number and time. topology, entity: '' where it is of none."""
+    """An event that has not been given a sequence number and a timestamp yet.
+
+    `topology` and `entity` are empty if the event is not about a topology or a topology object.
+    """
 
     kind: EventKind
     message: str
@@ -112,7 +115,7 @@ class EventView(View):
 
     @cached_property
     def line(self) -> str:
-        """As JSON, encoded once for all subscribers."""
+        """Return the event as JSON. The result is cached, so all subscribers share one encoding."""
         return self.model_dump_json()
 
 
@@ -122,9 +125,10 @@ class HostEventView(EventView, OnHost):
 
 @dataclass(frozen=True, slots=True)
 class EventFilter:
-    """Every condition that is given must hold; empty ones are none.
+    """A filter for events. An event must match every field that is not empty.
 
-    kinds: kinds and subjects ('drift'). entity: 'nodes/web1', maybe behind 'TOPOLOGY/'.
+    `kinds` contains event kinds such as 'drift.found', or subjects such as 'drift'. `entity` is a name such
+    as 'nodes/web1', with an optional 'TOPOLOGY/' prefix.
     """
 
     kinds: frozenset[str] = frozenset()
@@ -141,5 +145,5 @@ class EventFilter:
         )
 
     def concerns(self, subject: str) -> bool:
-        """Whether an event of this subject may fit."""
+        """Check whether the filter can match any event with the given subject, such as 'port'."""
         return not self.kinds or any(kind.partition(".")[0] == subject for kind in self.kinds)

@@ -1,4 +1,4 @@
-"""Queries of flows: filters, order and pagination. No I/O."""
+"""The parameters for filtering, sorting and paginating a list of OpenFlow flows."""
 
 from __future__ import annotations
 
@@ -9,24 +9,31 @@ FlowSource = Literal["observed", "desired", "diff"]
 FlowSort = Literal["table", "packets", "bytes", "rate", "age", "none"]
 
 MOST_QUESTIONS = 4000
-"""Default maximum of packets that `verify` proves one by one: some seconds of ovs-vswitchd."""
+"""The default limit on the number of packets that `vswitchctl verify` traces.
+
+ovs-vswitchd needs a few seconds for this many traces.
+"""
 
 FlowPlace = tuple[str, int, int, bytes]
-"""The cursor of a page, a flow in the order of `table`: bridge, table, priority below zero, match."""
+"""The sort key of a flow, also used as a pagination cursor: (bridge, table, -priority, match)."""
 
 
 @dataclass(frozen=True, slots=True)
 class FlowQuery:
-    """Every condition that is given must hold; None and () are none.
+    """A query for OpenFlow flows. A flow must match every filter that is set.
 
-    bridge: all of ours without. table: by name or number.
-    port: an end ('web1:eth0'), a device or a link.
-    network, tenant, acl, port: plain, or 'topology/name'. rule: of the ACL, or of the entity the number.
-    cookie: a number, with a mask behind a slash. match: 'field=value' texts; a flow fits that *would match*
-    such a packet. packet: all headers of a packet, in the form of ovs-fields(7); those left out are absent. A
-    flow fits that it hits, none that another of its table is always before; with source=diff, these too.
-    sort: `table` is table, priority and match; `none` as they come. window: seconds to measure rates over.
-    after: the cursor, with sort=table: only what stands behind this.
+    - `bridge` defaults to all bridges of vswitchctl. `table` is a name or a number.
+    - `port` is an interface such as 'web1:eth0', a device or a link.
+    - `network`, `tenant`, `acl` and `port` accept a plain name or 'topology/name'.
+    - `rule` is the number of a rule in `acl` or `entity`.
+    - `cookie` is a number, optionally followed by '/MASK'.
+    - `match` contains 'field=value' texts, and selects the flows that could match such a packet.
+    - `packet` gives all headers of a packet in the syntax of ovs-fields(7), and selects the flows that the
+      packet hits. Omitted headers count as absent. Flows that are shadowed by a higher priority are included
+      only with source=diff.
+    - `sort` sets the order. 'table' sorts by table, priority and match, and 'none' does not sort.
+    - `window` is the number of seconds over which traffic rates are measured.
+    - `after` is the pagination cursor for sort=table. Only flows after the cursor are returned.
     """
 
     bridge: str | None = None

@@ -12,7 +12,7 @@ from vswitchctl.model.views.common import (
 from vswitchctl.model.views.flow_query import FlowPlace
 
 Octets = bytes
-"""By another name, where a field is called bytes."""
+"""An alias of the type `bytes`, for classes in which a field named `bytes` hides the built-in type."""
 
 
 class FlowView(OnHost):
@@ -98,6 +98,6 @@ class FlowView(OnHost):
         return self.bridge, self.table_id, -self.priority, self._match
 
     def at(self, match: Octets) -> FlowView:
-        """The same, with the match as the switch's own bytes, which order flows."""
+        """Store the flow's encoded match, which is used for sorting, and return this view."""
         self._match = match
         return self

@@ -1,6 +1,6 @@
-"""The health of the network's parts, as the API and the command line show it.
+"""API views of the health of network components, such as uplinks and tunnels.
 
-The sync status says whether a host's configuration matches the topology. The health says whether a part
+The sync status says whether a host's configuration matches the topology. The health says whether a component
 works. docs/design/health.md explains how the two are related.
 """
 
@@ -149,7 +149,10 @@ class HealthView(OnHost):
 
 
 ReadHealth = Callable[[Collection[PartKind]], Sequence[HealthView]]
-"""Returns the health of this host's parts of some kinds, or of all parts if no kind is given."""
+"""A function that returns the health of this host's components of the given kinds.
+
+An empty collection of kinds selects all components.
+"""
 
 
 def worst_health(views: Iterable[HealthView]) -> HealthView | None:
@@ -159,30 +162,33 @@ def worst_health(views: Iterable[HealthView]) -> HealthView | None:
 
 
 def is_switch_stopped(views: Iterable[HealthView]) -> bool:
-    """Check whether ovs-vswitchd is stopped. If it hangs, each request to it would wait for a timeout."""
+    """Check whether the health reports show that ovs-vswitchd is stopped or unresponsive.
+
+    Every request to an unresponsive ovs-vswitchd would wait for a timeout.
+    """
     return any(view.kind == "switch" and view.health in (Health.DOWN, Health.UNKNOWN) for view in views)
 
 
 def host_cause(host: str) -> str:
-    """Return the cause of all faults that follow from a host that does not reply."""
+    """Return the root cause ID that groups all faults caused by an unreachable host."""
     return f"host:{host}"
 
 
 def switch_cause(host: str) -> str:
-    """Return the cause of all faults that follow from a host's stopped Open vSwitch."""
+    """Return the root cause ID that groups all faults caused by a host's stopped Open vSwitch."""
     return f"switch:{host}"
 
 
 def libvirt_cause(host: str) -> str:
-    """Return the cause of all faults that follow from a host's stopped libvirt daemon."""
+    """Return the root cause ID that groups all faults caused by a host's stopped libvirt daemon."""
     return f"libvirt:{host}"
 
 
 def uplink_cause(host: str, topology: str, entity: str) -> str:
-    """Return the cause of all faults that follow from an uplink or a bond that carries no traffic."""
+    """Return the root cause ID that groups all faults caused by a failed uplink or bond."""
     return f"uplink:{host}:{topology}/{entity}"
 
 
 def vlan_cause(topology: str, network: str) -> str:
-    """Return the cause of all faults that follow from a network that a physical LAN does not carry."""
+    """Return the root cause ID that groups all faults caused by a VLAN missing from a physical LAN."""
     return f"vlan:{topology}/{network}"

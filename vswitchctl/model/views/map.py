@@ -1,4 +1,4 @@
-"""The network map: hosts, nodes and links of all topologies with their status, for a picture. No I/O."""
+"""API views for drawing a network map: the nodes and links of all topologies, with their status."""
 
 from __future__ import annotations
 

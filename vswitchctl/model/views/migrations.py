@@ -1,4 +1,4 @@
-"""The record of a live migration: steps, phases, outcome, downtime. Frozen pydantic models, no I/O."""
+"""API views of a live migration: its steps, phases, outcome and downtime."""
 
 from __future__ import annotations
 
@@ -73,11 +73,16 @@ class StepView(View):
 
 
 class Departure(NamedTuple):
-    """The source host's report of a live migration, in ms by its own clock; or that a person aborted it.
+    """The source host's report on a completed or aborted live migration.
 
-    time: since the epoch. handover: names the moment of the switch-over; of an aborted migration its id, and
-    the rest is 0. still: how long the guest had been paused by then. cleared: how long after it nothing of
-    the guest was left. paused: the whole downtime, as libvirt measured it; 0 where that does not say.
+    All times are in milliseconds, measured with the source host's clock.
+
+    - `time` is the time of the report since the Unix epoch.
+    - `handover` identifies the switch-over. If a user aborted the migration, `handover` is the migration's
+      ID, and the durations are 0.
+    - `still` is how long the VM had been paused at the switch-over.
+    - `cleared` is the time from the switch-over until the source host finished cleaning up.
+    - `paused` is the total downtime, or 0 if libvirt did not measure the downtime.
     """
 
     time: int
@@ -137,8 +142,8 @@ class MigrationView(View):
     )
 
     def at(self, step: Step) -> int | None:
-        """When a step was completed, in ms since the beginning."""
-        return next((one.at_ms for one in self.steps if one.step is step), None)
+        """Return the milliseconds from the start of the migration to the completion of `step`, or None."""
+        return next((completed.at_ms for completed in self.steps if completed.step is step), None)
 
     @property
     def open(self) -> bool:
@@ -146,36 +151,43 @@ class MigrationView(View):
 
     @property
     def took_ms(self) -> int:
-        """Duration until the guest ran on the destination host; else until the last step."""
+        """Return the milliseconds until the VM ran on the destination host.
+
+        If the VM has not run there, the result is the time of the last completed step.
+        """
         running = self.at(Step.RUNNING)
-        return max((one.at_ms for one in self.steps), default=0) if running is None else running
+        return max((step.at_ms for step in self.steps), default=0) if running is None else running
 
     def phases(self) -> Mapping[Phase, int]:
-        """Duration of each phase in ms: since the end of the one before it.
+        """Return the duration of each migration phase in milliseconds.
 
-        That of the second counts since the switch-over.
+        Each phase begins when the previous phase ends. The prepare phase ends at the switch-over.
         """
-        ends = {one.phase: one.at_ms for one in sorted(self.steps, key=lambda one: one.at_ms)}
-        ends[Phase.PREPARE] = self.at(Step.HANDED_OVER) or ends.get(Phase.PREPARE, 0)
-        found, before = {}, 0
+        end_times = {step.phase: step.at_ms for step in sorted(self.steps, key=lambda step: step.at_ms)}
+        end_times[Phase.PREPARE] = self.at(Step.HANDED_OVER) or end_times.get(Phase.PREPARE, 0)
+        durations, previous_end = {}, 0
         for phase in Phase:
-            if phase in ends:
-                found[phase] = max(0, ends[phase] - before)
-                before = max(before, ends[phase])
-        return found
+            if phase in end_times:
+                durations[phase] = max(0, end_times[phase] - previous_end)
+                previous_end = max(previous_end, end_times[phase])
+        return durations
 
     def told(self, source: Departure) -> MigrationView:
-        """The record with the source host's report merged in."""
+        """Return a copy of the migration record that includes the report of the source host."""
         if source.handover == self.id:
             aborted = f"a user aborted the migration before the switch-over from host {self.from_host}"
             return self.model_copy(update={"reason": aborted} if self.outcome is Outcome.FAILED else {})
-        handed = self.at(Step.HANDED_OVER) or 0
-        # It may have stood still before this host knew of it.
-        stood_still = max(0, handed - source.still)
-        times = {Step.STOOD_STILL: stood_still, Step.SOURCE_CLEARED: handed + source.cleared}
-        more = (
+        handover_ms = self.at(Step.HANDED_OVER) or 0
+        # The VM may have been paused before the destination host noticed the migration. The time is therefore
+        # clamped to 0.
+        paused_at_ms = max(0, handover_ms - source.still)
+        times = {Step.STOOD_STILL: paused_at_ms, Step.SOURCE_CLEARED: handover_ms + source.cleared}
+        source_steps = (
             StepView(phase=step.phase, step=step, at_ms=ms, clock=self.from_host)
             for step, ms in times.items()
         )
-        steps = sorted((*self.steps, *more), key=lambda one: (one.at_ms, tuple(Step).index(one.step)))
+        steps = sorted(
+            (*self.steps, *source_steps),
+            key=lambda completed: (completed.at_ms, tuple(Step).index(completed.step)),
+        )
         return self.model_copy(update={"steps": tuple(steps), "paused_ms": source.paused or None})

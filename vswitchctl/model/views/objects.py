@@ -1,4 +1,4 @@
-"""API views of nodes, interfaces, port groups, ACLs, routes, NAT and IP addresses. No I/O."""
+"""API views of nodes, interfaces, port groups, ACLs, routes, NAT and IP addresses."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ class AclView(DeclaredView):
 
 
 class RouterEntry(View):
-    """An entry in one of a router's tables."""
+    """The base class of the API views of a router's routes and NAT entries."""
 
     owner = "{entity}"
 

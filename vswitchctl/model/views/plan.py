@@ -269,7 +269,7 @@ class OutsideView(View):
 
     @property
     def text(self) -> str:
-        """Return the path as one line of text."""
+        """Describe the NAT path between the endpoint and the outside network in one line of text."""
         if self.incoming:
             path = (
                 f"inbound connections that reach endpoint {self.endpoint} through NAT address {self.address}"
@@ -317,12 +317,15 @@ class ImpactView(View):
     outside_lost: tuple[OutsideView, ...] = ()
 
     def located(self, host: str) -> Self:
-        """The same, with the host in each bridge."""
-        bridges = tuple(one.model_copy(update={"host": host}) for one in self.bridges)
+        """Return a copy of the impact report in which every bridge is labelled with the given host."""
+        bridges = tuple(bridge.model_copy(update={"host": host}) for bridge in self.bridges)
         return self.model_copy(update={"bridges": bridges})
 
     def beside(self, *others: ImpactView) -> Self:
-        """The same with the cost on other machines. Reachability is of the topology, and listed once."""
+        """Merge the flow counts and the affected ports of other hosts into this impact report.
+
+        Connectivity changes are not merged, because each report already covers the whole topology.
+        """
         views: tuple[ImpactView, ...] = (self, *others)
         return self.model_copy(
             update={
@@ -402,11 +405,11 @@ class PlanView(View):
         return not self.changes and not self.flows and all(change.cosmetic for change in declared)
 
     def located(self, host: str) -> Self:
-        """The same, with the host in each part."""
+        """Return a copy of the plan in which every entry is labelled with the given host."""
         return self.model_copy(
             update={
-                "changes": tuple(one.model_copy(update={"host": host}) for one in self.changes),
-                "flows": tuple(one.model_copy(update={"host": host}) for one in self.flows),
+                "changes": tuple(change.model_copy(update={"host": host}) for change in self.changes),
+                "flows": tuple(count.model_copy(update={"host": host}) for count in self.flows),
                 "warnings": tuple(f"{host}: {text}" for text in self.warnings),
                 "foreign": tuple(f"{host}: {text}" for text in self.foreign),
                 "impact": self.impact and self.impact.located(host),
@@ -414,9 +417,9 @@ class PlanView(View):
         )
 
     def beside(self, *others: PlanView) -> Self:
-        """The same with what would change on other machines."""
+        """Return a copy of this plan that also contains the changes from the plans of other hosts."""
         names = ("changes", "flows", "warnings", "foreign")
-        parts = {name: [one for view in (self, *others) for one in getattr(view, name)] for name in names}
+        parts = {name: [entry for view in (self, *others) for entry in getattr(view, name)] for name in names}
         impacts = [view.impact for view in others if view.impact is not None]
         impact = self.impact and self.impact.beside(*impacts)
         return self.model_copy(

@@ -1,4 +1,4 @@
-"""API access control: roles, tokens as they are stored, shown and requested, and the tenant that one sees."""
+"""The data types for API access control: roles, tokens and authenticated callers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vswitchctl.model.topology import Name
 from vswitchctl.model.views.common import RequestBody, View
 
 LIFETIME_MAX = 3650 * 86400
-"""Seconds: ten years. For longer there are tokens that do not expire."""
+"""The maximum lifetime of a token in seconds (ten years). A token can also have no expiry time."""
 
 
 class Role(StrEnum):
@@ -28,14 +28,14 @@ class Role(StrEnum):
     ADMIN = "admin"
 
     def includes(self, other: Role) -> bool:
-        """Whether this role grants what the other one does."""
+        """Check whether this role has all permissions of the role `other`."""
         order = list(Role)
         return order.index(self) >= order.index(other)
 
 
 @dataclass(frozen=True, slots=True)
 class TenantName:
-    """One tenant of one topology, or of every topology that has a tenant of this name."""
+    """A reference to a tenant. If `topology` is None, the name matches in every topology."""
 
     name: str
     topology: str | None = None
@@ -48,16 +48,17 @@ class TenantName:
 
 
 def tenant_name(text: str) -> TenantName:
-    """'red' or 'two-tenants/red'."""
+    """Parse a tenant reference of the form 'NAME' or 'TOPOLOGY/NAME'."""
     topology, slash, name = text.rpartition("/")
     return TenantName(name, topology if slash else None)
 
 
 @dataclass(frozen=True, slots=True)
 class StoredToken:
-    """A token as it is stored: of its secret only `digest`, SHA-256 in hexadecimal.
+    """A stored API token. The secret is stored only as `digest`, its SHA-256 hash in hexadecimal.
 
-    tenant: as `tenant_name` reads it, '' for all. created, expires: seconds since 1970; None: never.
+    `tenant` is 'NAME' or 'TOPOLOGY/NAME', and is empty if the token can see all tenants. `created` and
+    `expires` are in seconds since 1970. `expires` is None if the token never expires.
     """
 
     id: str
@@ -70,14 +71,16 @@ class StoredToken:
 
 
 Tokens = Mapping[str, StoredToken]
-"""By id."""
+"""The stored API tokens, indexed by token ID."""
 
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """An authenticated caller. name: for the log. token: its id, '' for none. expires: as of StoredToken.
+    """An authenticated caller of the API.
 
-    host: another host, of its daemon's calls; the answer is about this host alone.
+    `name` identifies the caller in the log. `token` is the ID of the caller's token, if any, and `expires` is
+    the expiry time in seconds since 1970. `host` is set if the caller is the daemon of another host. The
+    reply to such a caller covers only the local host.
     """
 
     name: str
@@ -89,7 +92,7 @@ class Caller:
 
     @property
     def account(self) -> str:
-        """The account by which calls are rate-limited; '' for no limit."""
+        """Return the key under which the caller's requests are rate-limited, or '' if no limit applies."""
         return f"host {self.host}" if self.host else f"token {self.token}" if self.token else ""
 
 

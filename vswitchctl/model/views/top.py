@@ -1,4 +1,4 @@
-"""Top talkers: the traffic rates of ports, rules, tenants and bridges between two readings. No I/O."""
+"""API views of the traffic rates of ports, ACL rules, tenants and bridges (top talkers)."""
 
 from __future__ import annotations
 

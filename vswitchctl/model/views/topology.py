@@ -1,4 +1,7 @@
-"""API views that contain a topology: apart from others, which are imported in half the time without."""
+"""API views that contain a whole topology.
+
+These views have their own module, because the other views import twice as fast without the topology model.
+"""
 
 from __future__ import annotations
 

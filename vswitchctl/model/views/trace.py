@@ -1,4 +1,4 @@
-"""Packet traces through the switches: requests, results, and dropped packets. No I/O."""
+"""API views of packet traces: trace requests, trace results and dropped packets."""
 
 from __future__ import annotations
 
@@ -243,8 +243,10 @@ HARMLESS: Final = {
     "ofproto/trace-packet-out": (_BRIDGE, _FLOW, r"resubmit\(,\d{1,3}\)"),
     "dpctl/dump-conntrack": (r"(netdev|system)@ovs-(netdev|system)", r"zone=\d{1,5}"),
 }
-"""ovs-vswitchd(8): commands of a trace, and the forms of their arguments. With others, such as `-generate` or
-a packet, a trace would send something."""
+"""The ovs-vswitchd(8) commands that a trace may run, with a regular expression for each argument.
+
+Other arguments, such as `-generate` or packet data, are forbidden because they could send real packets.
+"""
 
 
 class SwitchCommand(View):
@@ -262,7 +264,7 @@ class SwitchCommand(View):
 
 
 MOST_COMMANDS = 256
-"""Maximum of one call: each takes ovs-vswitchd some milliseconds."""
+"""The maximum number of commands per request. ovs-vswitchd needs a few milliseconds per command."""
 
 
 class SwitchCommands(RequestBody):

@@ -1,4 +1,4 @@
-"""Results of `verify`: the reachability matrix of the intent, its proof, and differences. No I/O."""
+"""API views of `vswitchctl verify`: the expected reachability, the checks and the deviations found."""
 
 from __future__ import annotations
 
@@ -334,15 +334,18 @@ class VerifyView(View):
 
     @property
     def holds(self) -> bool:
-        """Whether the network does what the intent implies. False, too, where a machine cannot be asked."""
-        leaks = any(one.status == "false" for one in self.isolation)
+        """Check whether the network behaves as the topology specifies.
+
+        The result is also false if a host or switch could not be queried.
+        """
+        leaks = any(check.status == "false" for check in self.isolation)
         unproven = self.proof.beyond or self.isolation_lost or self.protections.failed
         return not (self.differences or self.blocked or self.mirror_ports or leaks or unproven)
 
     @property
     def isolation_lost(self) -> bool:
-        """Whether some tenant's packets may reach another on a machine that could not be asked."""
-        return any(one.status == "unproven" and one.lost for one in self.isolation)
+        """Check whether tenant isolation is unproven because a host or switch could not be queried."""
+        return any(check.status == "unproven" and check.lost for check in self.isolation)
 
 
 class VerifyProgress(View):

@@ -1,4 +1,4 @@
-"""API views of virtual machines, and requests for live migrations: frozen pydantic models. No I/O."""
+"""API views of VMs and libvirt networks, and the requests for live migrations."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class NicRequest(RequestBody):
 
 
 Belonging = Literal["tpm", "nvram", "disks", "devices", "secrets", "checkpoints"]
-"""What a domain may have on its host that does not go to another one with its definition."""
+"""The kinds of host-local VM resources that a migration does not transfer with the VM's definition."""
 
 
 class MigrationWay(RequestBody):
@@ -188,7 +188,7 @@ class EvacuationRequest(MigrationWay):
     )
 
     def way(self) -> dict[str, object]:
-        """The options of each migration."""
+        """Return the options that apply to every migration of this host evacuation."""
         return {name: getattr(self, name) for name in MigrationWay.model_fields}
 
 
