@@ -1,1 +1,1 @@
-"""Data that several folders share."""
+"""The data types that several packages of vswitchctl share."""

@@ -1,8 +1,14 @@
-"""A flow as bytes: what the switch itself compares, so reading back 100,000 flows parses none of them.
+"""Represent an OpenFlow flow as two byte strings: a key and a value.
 
-key:   table_id (1 byte) | priority (2, big endian) | OXM fields in OVS's order, no header or padding
-value: cookie (8) | idle_timeout (2) | hard_timeout (2) | flags (2) | instructions as on the wire
-(OpenFlow 1.4.1 section 7.3.4.1 ofp_flow_mod and 7.3.5.2 ofp_flow_stats hold the same parts in other places.)
+The bytes use the switch's own encoding, so 100,000 installed flows can be compared without parsing.
+
+- The key contains the table ID (1 byte), the priority (2 bytes, big endian) and the OXM match fields. The
+  fields are in Open vSwitch's order, without a match header or padding.
+- The value contains the cookie (8 bytes), the idle timeout, the hard timeout and the flags (2 bytes each),
+  and the instructions in wire format.
+
+OpenFlow 1.4.1 has the same fields in a different layout in ofp_flow_mod (section 7.3.4.1) and ofp_flow_stats
+(section 7.3.5.2).
 """
 
 from __future__ import annotations
@@ -33,18 +39,18 @@ FlowValue = bytes
 FlowTable = dict[FlowKey, FlowValue]
 
 Entry = tuple[FlowKey, FlowValue]
-"""An entry of a `FlowTable`: a `Flow`, or a plain pair where it goes into a table anyway."""
+"""A (key, value) item of a `FlowTable`, given either as a `Flow` or as a plain tuple."""
 
 
 class Flow(NamedTuple):
-    """One flow: `FlowTable` entries are these pairs."""
+    """An encoded OpenFlow flow, as a (key, value) pair that can be stored in a `FlowTable`."""
 
     key: FlowKey
     value: FlowValue
 
 
 class CountedFlow(NamedTuple):
-    """A flow as a switch reports it: with its hit counters, and its age in seconds."""
+    """An installed flow with its packet and byte counters and its age in seconds."""
 
     key: FlowKey
     value: FlowValue
@@ -66,9 +72,10 @@ def cookie(value: FlowValue) -> int:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """A bridge's flows in parts. A part that did not change is the same object as before.
+    """The flows of a bridge, divided into groups (parts) so that changes are found quickly.
 
-    As a mapping it is the union of its parts, which is made on first use.
+    An unchanged part stays the same Python object from one compilation to the next. The mapping interface
+    shows the flows of all parts, which are merged on first use.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -76,7 +83,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
 
     @cached_property
     def whole(self) -> FlowTable:
-        """Every flow. Raises InternalError where two parts have a flow of the same match."""
+        """Return all flows in one merged table. Raise InternalError if two flows have the same key."""
         table: FlowTable = {}
         count = 0
         for parts in self.apps.values():
@@ -91,11 +98,14 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return table
 
     def entries(self) -> Iterator[Entry]:
-        """Every flow, in the order of `whole`, which is not made for this."""
+        """Iterate over all flows in the order of the merged table `whole`, without building that table."""
         return chain.from_iterable(part.items() for parts in self.apps.values() for part in parts.values())
 
     def free_whole(self) -> None:
-        """Free the union, of which a large bridge's takes 10 MB. It is made again on its next use."""
+        """Discard the cached merged flow table, which needs 10 MB for a large bridge.
+
+        The table is rebuilt on its next use.
+        """
         self.__dict__.pop("whole", None)
 
     def __getitem__(self, key: FlowKey) -> FlowValue:
@@ -113,26 +123,28 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     __hash__ = None  # type: ignore[assignment]
 
     def owned(self, owners: AbstractSet[bytes]) -> int:
-        """The number of flows of these owners, by how cookies begin (`pipeline.cookies.beginning`).
+        """Count the flows whose cookie starts with one of the prefixes in `owners`.
 
-        Cost: a look at each part, for all of its flows have the same owner.
+        `pipeline.cookies.beginning` returns the prefix of a topology object. Only the first flow of each
+        group is examined, because all flows of a group belong to the same object.
         """
         parts = (part for parts in self.apps.values() for part in parts.values() if part)
         return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """The flows of every part that differs: as they were, and as they are.
+        """Return the old and the new flows of every flow group that has changed since `before`.
 
-        Cost: the parts that differ, and one look at each name of the apps that have one.
+        Groups are compared by object identity, and an unchanged OpenFlow app is skipped entirely. The flows
+        of unchanged groups are never read.
         """
-        former: FlowTable = {}
-        now: FlowTable = {}
+        old_flows: FlowTable = {}
+        new_flows: FlowTable = {}
         for app in before.apps.keys() | self.apps.keys():
-            old, new = before.apps.get(app, {}), self.apps.get(app, {})
-            if old is new:
+            old_parts, new_parts = before.apps.get(app, {}), self.apps.get(app, {})
+            if old_parts is new_parts:
                 continue
-            for name in old.keys() | new.keys():
-                if old.get(name) is not new.get(name):
-                    former.update(old.get(name, {}))
-                    now.update(new.get(name, {}))
-        return former, now
+            for name in old_parts.keys() | new_parts.keys():
+                if old_parts.get(name) is not new_parts.get(name):
+                    old_flows.update(old_parts.get(name, {}))
+                    new_flows.update(new_parts.get(name, {}))
+        return old_flows, new_flows

@@ -1,6 +1,7 @@
-"""A meter (rate limit) as bytes, in the form that the switch itself compares, as with flows. No I/O.
+"""Represent an OpenFlow meter (rate limit) as bytes, so that meters are compared without parsing.
 
-value: flags (2 bytes) | bands as on the wire (OpenFlow 1.4.1 section 7.3.4.4, ofp_meter_mod)
+A meter's value contains the flags (2 bytes) and then the bands in wire format (ofp_meter_mod, OpenFlow 1.4.1
+section 7.3.4.4).
 """
 
 from __future__ import annotations
@@ -26,24 +27,33 @@ __all__ = [
 
 MeterValue = bytes
 MeterTable = Mapping[int, MeterValue]
-"""Meter id -> value."""
+"""A mapping from each meter ID to the encoded configuration of the meter."""
 
 OURS = range(0x10000, 0x30000)
-"""Ids that are ours on a bridge of ours; whatever else is there belongs to others. Datapaths differ in how
-many they take: 262,144 for netdev (dpif-netdev.c), at most 200,000 for the kernel's (DP_METER_NUM_MAX)."""
+"""The range of meter IDs that vswitchctl uses. Meters with other IDs belong to other programs.
+
+The userspace datapath supports 262,144 meters (dpif-netdev.c). The kernel datapath supports at most 200,000
+meters (DP_METER_NUM_MAX).
+"""
 
 SLOTS = 8
-"""Maximum number of meters of an interface or uplink: so many ids are reserved for each."""
+"""The number of meter IDs that are reserved for each interface or uplink."""
 
 PACKET_IN_SLOT = 7
-"""The slot of the meters that limit a tenant's packet-ins. Their number is the tag of one of its networks."""
+"""The offset, within a block of meter IDs, of the meter that limits a tenant's packet-in messages.
+
+The block number is the tag of one of the tenant's networks.
+"""
 
 NUMBERS = range(len(OURS) // SLOTS)
-"""Numbers that interfaces and uplinks are given; a bridge belongs to one topology, so each starts anew."""
+"""The numbers of the meter ID blocks that can be assigned to interfaces and uplinks.
+
+Each topology can use the whole range, because a bridge belongs to only one topology.
+"""
 
 
 class Meter(NamedTuple):
-    """A meter of a bridge, and its owner."""
+    """An OpenFlow meter of a bridge, with the topology object that the meter belongs to."""
 
     id: int
     value: MeterValue
@@ -51,7 +61,7 @@ class Meter(NamedTuple):
 
 
 def meter_id(number: int, slot: int) -> int:
-    """The id of meter `slot` (0..7) of the interface or uplink with that number."""
+    """Return the meter ID at offset `slot` (0 to 7) in the ID block `number` of an interface or uplink."""
     return OURS.start + number * SLOTS + slot
 
 

@@ -1,4 +1,7 @@
-"""One bridge as the apps compile it to flows: numbered ports, MACs, flood sets, ACLs, routers. No I/O."""
+"""The description of one bridge from which the OpenFlow apps generate flows.
+
+The description includes the ports, MAC addresses, flood ports, ACLs and routers of the bridge.
+"""
 
 from __future__ import annotations
 
@@ -60,11 +63,13 @@ __all__ = [
 class Membership(NamedTuple):
     """A port's membership in one network.
 
-    tag: the network's number in our registers. vid: the VLAN tag on the wire, None where untagged.
-    flood: the port is in the network's broadcast tree. learn: sources seen here may be learned.
-    limit: how many of them at most. vni: the network's number in a tunnel, None where the port is none.
-    mesh: the overlay that the port belongs to, from 1; 0 for none.
-    gateway: the port leads to a physical LAN with a gateway of ours, see `LanGateway`.
+    - `tag` identifies the network in OpenFlow registers.
+    - `vid` is the VLAN ID on the wire, or None for untagged frames.
+    - `flood` is true if the port is in the network's broadcast tree.
+    - `learn` enables MAC learning on the port, for at most `limit` addresses.
+    - `vni` is the network's VNI, or None if the port is not a tunnel.
+    - `mesh` is the 1-based number of the port's overlay, or 0 if the port is in no overlay.
+    - `gateway` is true if the port leads to a physical LAN on which vswitchctl provides a `LanGateway`.
     """
 
     tag: int
@@ -78,17 +83,21 @@ class Membership(NamedTuple):
 
 
 SERVICE = 0xFF
-"""`mesh` of frames between endpoints and their network's DHCP and DNS service, which leave by no link."""
+"""The reserved overlay number (`mesh`) for frames to and from a network's DHCP and DNS service.
+
+Such frames are never forwarded to another bridge.
+"""
 
 Prefix = tuple[int, int]
-"""An address as an integer, and how many of its leading bits count."""
+"""An IP prefix as (address, prefix length), with the address stored as an integer."""
 
 
 class AllowedSource(NamedTuple):
-    """A MAC that an endpoint may send from, and the addresses that go with it; none overlaps another.
+    """A source MAC address that port security allows, with the IP prefixes that it may send from.
 
-    any_address: nothing was declared, so any address goes with it, and ipv4 and ipv6 are empty.
-    routers: IP version and address that VRRP advertises from with this MAC: the interface's own.
+    The prefixes do not overlap. If no IP address is declared, `any_address` is true, and `ipv4` and `ipv6`
+    are empty. `routers` lists the interface's own addresses as (IP version, address), which VRRP
+    advertisements may use with this MAC address.
     """
 
     mac: int
@@ -99,7 +108,7 @@ class AllowedSource(NamedTuple):
 
 
 class PortSecurity(NamedTuple):
-    """Port security: the sources that a port's endpoint may use. owner: its interface. sources: by MAC."""
+    """The anti-spoofing settings of the interface `owner`, with a `sources` entry per MAC address."""
 
     owner: Owner
     sources: tuple[AllowedSource, ...]
@@ -109,7 +118,7 @@ class PortSecurity(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AddressTerm:
-    """A peer by address. family: 4 or 6, and value and mask of that many bits; 0: a MAC of 48 bits."""
+    """A masked address that an ACL rule matches. `family` is 4 or 6 for IP, and 0 for a MAC address."""
 
     family: int
     value: int
@@ -118,12 +127,16 @@ class AddressTerm:
 
 @dataclass(frozen=True, slots=True)
 class AclRule:
-    """An ACL rule, as it is compiled to flows.
+    """An ACL rule in the form from which flows are generated.
 
-    place: in its ACL, see `intent.rule_places`. position: the same among all rules of its set, 0 first.
-    families: the IP versions it can match. peers, ports: None for any. protocol: None for any.
-    conjunction: a number that no other rule of the topology has; used where both lists are long.
-    reject: denied, with a TCP reset or ICMP error to the sender. log: the daemon gets a copy.
+    - `place` is the rule's sequence number in its ACL (see `intent/rule_places.py`).
+    - `position` orders the rule among the rules of all ACLs in its `AclSet`, starting at 0.
+    - `families` contains the IP versions that the rule can match.
+    - `protocol`, `peers` and `ports` match everything if they are None.
+    - `conjunction` is an ID that is unique in the topology. It is used for a conjunctive match if the rule
+      has many peers and many ports.
+    - `reject` is true if the sender of a denied packet gets a TCP reset or an ICMP error.
+    - `log` is true if the daemon receives a copy of matching packets.
     """
 
     owner: Owner
@@ -143,26 +156,26 @@ class AclRule:
 
     @property
     def of_connections(self) -> bool:
-        """Whether it is about connections, which conntrack tracks."""
+        """Check whether the ACL rule is stateful and matches traffic that conntrack can track."""
         return self.stateful and self.icmp_type not in UNFOLLOWED.get(self.protocol or 0, ())
 
     @property
     def logs_opening(self) -> bool:
-        """Whether it logs only those packets of an allowed connection that open it."""
+        """Check whether the ACL rule logs only the packets that open an allowed connection."""
         return self.log and self.allow and self.of_connections
 
     @property
     def families_apart(self) -> tuple[int, ...]:
-        """IP versions that need flows of their own; (0,) where one flow is for both."""
-        addressed = self.peers is not None and any(term.family for term in self.peers)
-        return self.families if addressed or self.protocol is not None else (0,)
+        """Return the IP versions for which the rule needs separate flows, or (0,) if one flow covers both."""
+        has_ip_peers = self.peers is not None and any(term.family for term in self.peers)
+        return self.families if has_ip_peers or self.protocol is not None else (0,)
 
 
 class Coverage(NamedTuple):
-    """The effect of a set of rules on a port, whatever the rules are in detail.
+    """A summary of the traffic directions that a port's ACLs filter.
 
-    covers_in, covers_out: directions with default deny. rejects_in, rejects_out: directions in which a rule
-    rejects.
+    `covers_in` and `covers_out` are true if the direction has rules, so that unmatched traffic is denied.
+    `rejects_in` and `rejects_out` are true if the direction has a rule with the action 'reject'.
     """
 
     covers_in: bool
@@ -173,7 +186,10 @@ class Coverage(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AclSet:
-    """The ACLs of an interface, in order. number: 32 bits, made of their names alone. owner: the first."""
+    """The combined rules of an interface's ACLs, in evaluation order.
+
+    `number` is a 32-bit ID that depends only on the names of the ACLs. `owner` is the first ACL.
+    """
 
     number: int
     owner: Owner
@@ -184,7 +200,7 @@ class AclSet:
 
     @property
     def coverage(self) -> Coverage:
-        """The effect of its rules on every port that has it."""
+        """Return the traffic directions that these ACLs filter, and the directions with reject rules."""
         rejecting = [rule.inbound for rule in self.rules if rule.reject]
         return Coverage(
             self.covers(inbound=True), self.covers(inbound=False), True in rejecting, False in rejecting
@@ -192,7 +208,7 @@ class AclSet:
 
 
 class PortAcl(NamedTuple):
-    """The ACLs of a port: its conntrack zone, the number of its set, and the effect of that set."""
+    """The ACL settings of a port: its conntrack zone, its `AclSet` number and the filtered directions."""
 
     owner: Owner
     zone: int
@@ -201,7 +217,7 @@ class PortAcl(NamedTuple):
 
 
 class Limit(NamedTuple):
-    """A rate limit in kilobits (of 1000 bits) or packets: so many per second, and the burst."""
+    """A rate per second and a burst size, both in kilobits (1000 bits) or both in packets."""
 
     rate: int
     burst: int
@@ -209,11 +225,13 @@ class Limit(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PortLimits:
-    """The rate limits of a port. Each is a meter; None: no limit. to: towards the port's device.
+    """The rate limits and QoS settings of a port. Each limit is an OpenFlow meter, or None if unset.
 
-    number: of the port among those with limits, from which its meters have their ids. dscp: 0 to 63, None
-    where packets keep theirs. Rates in kilobits, all others in packets. queue: by which what it sends leaves
-    the ports that have it, 0 for the default one.
+    - `number` determines the IDs of the port's meters.
+    - The `_from` limits apply to traffic from the attached device, and the `_to` limits to traffic to it.
+    - `rate_from` and `rate_to` are in kilobits. All other limits are in packets.
+    - `dscp` is the DSCP value to set (0 to 63), or None to leave packets unchanged.
+    - `queue` is the queue that the port's traffic uses on egress ports with queues. 0 is the default queue.
     """
 
     owner: Owner
@@ -238,10 +256,10 @@ class PortLimits:
 
 
 class VlanHandover(NamedTuple):
-    """Numbers of the ports by which a VLAN interface's frames come and go.
+    """The OpenFlow ports between which the frames of a VLAN interface are tagged and untagged.
 
-    device: the port with the tagged frames, of a TAP or veth. far: the other end of the interface's patch
-    port, on the same bridge.
+    `device` is the TAP or veth port that carries the tagged frames. `far` is the peer of the VLAN interface's
+    patch port, and is on the same bridge.
     """
 
     device: int
@@ -288,7 +306,7 @@ class SwitchPort(NamedTuple):
 
 
 class KnownMac(NamedTuple):
-    """A declared endpoint as this bridge reaches it. mac: 48-bit integer."""
+    """The MAC address of a declared endpoint (as an integer), and the port that leads to the endpoint."""
 
     tag: int
     mac: int
@@ -298,9 +316,11 @@ class KnownMac(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SentOn:
-    """A guest in live migration: it has a port here, and still belongs to the source host's bridge.
+    """A forwarding entry for a VM that is migrating to this host.
 
-    link: the port that leads to that bridge. What comes for it from there was sent on, for it is to run here.
+    The VM already has the local port `ofport`, but is still assigned to the source host's bridge. `link` is
+    the port that leads to that bridge. Frames for the VM that arrive on `link` go to the local port, because
+    the source host has relayed them.
     """
 
     tag: int
@@ -311,9 +331,9 @@ class SentOn:
 
 
 class KnownAddress(NamedTuple):
-    """An address that a declared endpoint alone has. version: 4 or 6.
+    """An IP address that belongs to exactly one declared endpoint.
 
-    ofport: the endpoint's port where it is on this bridge, else None.
+    `version` is 4 or 6. `ofport` is the endpoint's port, or None if the endpoint is on another bridge.
     """
 
     tag: int
@@ -326,12 +346,13 @@ class KnownAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchNetwork:
-    """A network on this bridge. learns: somewhere it has undeclared endpoints.
+    """The forwarding settings of a network on one bridge.
 
-    ageing: seconds until one of them that is silent ages out.
-    gateway: the MAC of its gateway, where a router has it.
-    apart: ports of the flood with limits at their other end, on another bridge.
-    split: overlay, from 1 -> the ports that what came from one of its tunnels is flooded to (split horizon).
+    - `learns` is true if the network needs MAC learning, because it may contain undeclared endpoints.
+    - `ageing` is the number of seconds after which an idle learned MAC address expires.
+    - `gateway` is the MAC address of the gateway, or None if the network has no router.
+    - `apart` lists the flood ports that lead to rate limits on another bridge.
+    - `split` pairs each overlay number with the flood ports for frames from that overlay (split horizon).
     """
 
     tag: int
@@ -347,9 +368,11 @@ class SwitchNetwork:
 
 @dataclass(frozen=True, slots=True)
 class RoutedNetwork:
-    """A network of a router. mac: its gateway's. gateways: (version, address); subnets: (version, prefix).
+    """A network that is connected to a router.
 
-    mtu: the largest packet that may be routed into it, 0 where nothing larger comes to the router.
+    `mac` is the MAC address of the gateway. `gateways` contains (IP version, address) pairs, and `subnets`
+    contains (IP version, prefix) pairs. `mtu` is the size limit for packets that are routed into the network,
+    or 0 if no oversized packet can reach the router.
     """
 
     tag: int
@@ -362,7 +385,7 @@ class RoutedNetwork:
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """The MAC of an address in a routed network. version: 4 or 6."""
+    """A router's neighbour entry, which maps an IPv4 or IPv6 address to a MAC address."""
 
     tag: int
     version: int
@@ -372,14 +395,18 @@ class Neighbour:
 
 
 CONNECTED_ROUTE = 0
-"""The number of a NAT router's routes into its outer subnets. The file does not list these routes."""
+"""The route number of a NAT router's implicit routes to the subnets of its outside network."""
 
 
 @dataclass(frozen=True, slots=True)
 class SwitchRoute:
-    """A static route. number: its place in the file, from 1. tag, gateway, mac: of the next hop's network.
+    """A static route of a router, in the form from which flows are generated.
 
-    floating: the next hop's address, where that is a floating one; 0: it is not. mtu: as of `RoutedNetwork`.
+    - `number` is the 1-based position of the route in the topology file.
+    - `tag` identifies the next hop's network, and `gateway` is the router's MAC address in that network.
+    - `mac` is the MAC address of the next hop.
+    - `floating` is the next hop's address if that address is a virtual IP, and otherwise 0.
+    - `mtu` is the size limit for routed packets, or 0 if no check is needed.
     """
 
     number: int
@@ -394,10 +421,10 @@ class SwitchRoute:
 
 @dataclass(frozen=True, slots=True)
 class FloatingRange:
-    """Floating addresses of a routed network: the switch learns which MAC has one.
+    """A range of virtual IPs in a routed network, whose current MAC addresses the switch learns.
 
-    gateway: the source address of requests. mac: of the interface that declares it, used as long as none was
-    learned.
+    `gateway` is the source IP address of ARP and neighbour discovery requests. `mac` belongs to the interface
+    that declares the IP address, and is used until a MAC address is learned.
     """
 
     tag: int
@@ -410,7 +437,10 @@ class FloatingRange:
 
 @dataclass(frozen=True, slots=True)
 class FloatingSource:
-    """A MAC that may announce floating addresses. gateway: the MAC of the gateway that learns it."""
+    """A MAC address that is allowed to announce the virtual IPs in `prefix`.
+
+    `gateway` is the MAC address of the gateway that learns from the announcements.
+    """
 
     tag: int
     version: int
@@ -422,10 +452,10 @@ class FloatingSource:
 
 @dataclass(frozen=True, slots=True)
 class NextHop:
-    """A router behind an uplink of this bridge, without a declared MAC: that is asked for, and learned.
+    """An external router behind an uplink, whose MAC address must be resolved at run time.
 
-    mac: stands for its own in the network, until a packet leaves. gateway: (address, MAC), the source of
-    requests.
+    `mac` is a placeholder, which is replaced by the learned MAC address when a packet leaves the uplink.
+    `gateway` is the source of the ARP or neighbour discovery requests, as (IP address, MAC address).
     """
 
     tag: int
@@ -439,12 +469,15 @@ class NextHop:
 
 @dataclass(frozen=True, slots=True)
 class NextHopProbe:
-    """A next hop of a router, and the port through which this bridge checks that the next hop replies.
+    """The data that a bridge needs to check whether a next hop of the router `owner` replies.
 
-    `owner` is the router. `gateway` is the source of the requests, as (address, MAC). `end` is the uplink or
-    the endpoint at which the next hop is, and `ofport` is the port that leads there, or 0 if that port does
-    not exist. A virtual IP has no `end`, and its requests are flooded. `mac` is the declared MAC, or 0.
-    `learned` is set if the bridge learns the MAC from an uplink. `sources` may announce the address.
+    - `gateway` is the source of the requests, as (IP address, MAC address).
+    - `end` is the uplink or the endpoint at which the next hop is located. For a virtual IP, `end` is empty
+      and the requests are flooded.
+    - `ofport` is the port that leads to `end`, or 0 if that port does not exist.
+    - `mac` is the declared MAC address of the next hop, or 0.
+    - `learned` is set if the bridge learns the MAC address from an uplink.
+    - `sources` lists the MAC addresses that may announce the next hop's IP address.
     """
 
     bridge: str
@@ -463,7 +496,10 @@ class NextHopProbe:
 
 @dataclass(frozen=True, slots=True)
 class SwitchRouter:
-    """A router, where packets enter its networks. number: 32 bits, made of its name alone."""
+    """The instance of a distributed router on a bridge where packets enter the router's networks.
+
+    `number` is a 32-bit ID that depends only on the name of the router.
+    """
 
     number: int
     owner: Owner
@@ -476,12 +512,16 @@ class SwitchRouter:
 
 @dataclass(frozen=True, slots=True)
 class LanGateway:
-    """The gateway of a network on a physical LAN, behind the uplink `ofport`.
+    """The gateway of a network on the physical LAN behind the uplink port `ofport`.
 
-    gateway: its MAC on all bridges. mac: the one that it has on the LAN at this host. addresses: (version,
-    address). answers: whether this host answers for them there. before: marks of the hosts that answer in its
-    place while they are there (`features/lan/gateway_hosts.py`). pool: IPv4 addresses of routers (NAT) for
-    which the same host answers. own, others: floating ones, for which this host answers, and another one.
+    - `gateway` is the MAC address that the gateway has on all bridges.
+    - `mac` is the MAC address that this host uses for the gateway on the LAN.
+    - `addresses` contains the gateway's addresses as (IP version, address).
+    - `before` contains the heartbeat IDs of the hosts with a higher priority, and is None if this host cannot
+      become active (see `features/lan/gateway_hosts.py`).
+    - `answers` is true if this host is the active gateway host.
+    - `pool` contains the NAT addresses for which the active gateway host also replies.
+    - `own` contains the floating IPs that this host serves, and `others` the floating IPs of other hosts.
     """
 
     owner: Owner
@@ -500,9 +540,9 @@ class LanGateway:
 
 @dataclass(frozen=True, slots=True)
 class LanWatch:
-    """The port `ofport` by which Open vSwitch sends and hears heartbeats on the LAN behind `uplink`.
+    """The port through which Open vSwitch exchanges heartbeats with other hosts on a physical LAN.
 
-    mac: their source address.
+    `uplink` is the port that leads to the LAN. `mac` is the source address of the heartbeats.
     """
 
     owner: Owner
@@ -513,7 +553,11 @@ class LanWatch:
 
 
 class ServedAddress(NamedTuple):
-    """An address of a network's service. routed: the gateway's, of which the service has some ports alone."""
+    """An IP address of a network's DHCP and DNS service.
+
+    `routed` is true if the service shares the gateway's address. The service then receives only the traffic
+    for its own TCP and UDP ports.
+    """
 
     version: int
     address: int
@@ -522,10 +566,11 @@ class ServedAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchService:
-    """The DHCP and DNS service of a network, behind the port `ofport` of this bridge.
+    """The DHCP and DNS service of a network, which is attached to the port `ofport` of this bridge.
 
-    link_local: the address that its MAC has, which its router advertisements name as the router.
-    gateway: the MAC of the network's gateway, 0 where no router has the network.
+    `link_local` is the IPv6 link-local address that is derived from `mac`. Router advertisements announce
+    this address as the router. `gateway` is the MAC address of the network's gateway, or 0 if the network has
+    no router.
     """
 
     owner: Owner
@@ -538,10 +583,11 @@ class SwitchService:
 
 
 class NatHop(NamedTuple):
-    """A next hop of a router with NAT, behind the port `ofport` of this bridge.
+    """A next hop of a NAT router, which this bridge reaches through the port `ofport`.
 
-    mac: of the router's packets to it that are not translated yet. onward: what they get in its place.
-    asked: that is a `NextHop` of this bridge.
+    `mac` is the placeholder destination MAC address of packets that still need translation. `onward` is the
+    destination MAC address after translation. `asked` is true if `onward` identifies a `NextHop`, whose real
+    MAC address this bridge resolves.
     """
 
     mac: int
@@ -551,10 +597,11 @@ class NatHop(NamedTuple):
 
 
 class FloatingNat(NamedTuple):
-    """An outer address of one interface, which is translated where the interface's packets leave.
+    """A floating IP, which maps the outside address `address` to the inside address `inner`.
 
-    elsewhere: the MAC on the physical LAN of the host where that is; 0 at this one. pooled: it is translated
-    where the router's pool is, since port forwards lead to the interface, too.
+    The host through which the interface's packets leave performs the translation. `elsewhere` is that host's
+    MAC address on the physical LAN, or 0 for the local host. If the interface is also the target of a port
+    forward, `pooled` is true, and the source NAT host performs the translation instead.
     """
 
     number: int
@@ -565,7 +612,11 @@ class FloatingNat(NamedTuple):
 
 
 class ForwardNat(NamedTuple):
-    """A port forward. protocol: its number. ports: (value, mask). targets: (address, port or 0)."""
+    """A port forward in the form from which flows are generated.
+
+    `protocol` is the IP protocol number. `ports` contains (value, mask) pairs. `targets` contains (address,
+    port) pairs, in which port 0 leaves the port unchanged.
+    """
 
     number: int
     address: int
@@ -576,16 +627,20 @@ class ForwardNat(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchNat:
-    """Address translation (NAT) of a router, where packets enter or leave its outer network.
+    """The NAT settings of a router on a bridge where packets enter or leave the outside network.
 
-    router, outer: number of the router, and that of the outer network as one. tag, gateway: the network's
-    own number, and the MAC of its gateway. zone: the conntrack zone of its translated connections.
-    pool: first and last address that all but `floating` have outside. prefixes: all its addresses there.
-    single: each of them but the gateway's. lan: whether several hosts are on the physical LAN of the network.
-    host: the MAC there of the one that translates by the pool and port forwards, 0 where each does. answers:
-    whether that is this host. inside: the prefixes behind the router. They are invalid as outside sources.
-    unassigned: the floating IPs that match no VM, each with its position among the floating IPs, from 1.
-    missing_modules: the kernel modules of NAT helpers that the datapath lacks.
+    - `router` is the router's ID. `outer` is the ID of the pseudo-router for the outside network.
+    - `tag` identifies the outside network, and `gateway` is the MAC address of that network's gateway.
+    - `zone` is the conntrack zone of the translated connections.
+    - `pool` is the source NAT range for interfaces without a floating IP.
+    - `prefixes` covers all outside addresses of the router. `single` lists these addresses individually,
+      except the gateway addresses.
+    - `lan` is true if several hosts are on the physical LAN of the outside network.
+    - `host` is the LAN MAC address of the host that performs source NAT and port forwarding, or 0 if every
+      host does. `answers` is true if the local host has this role.
+    - `inside` lists the prefixes behind the router, which are invalid as source addresses from outside.
+    - `unassigned` lists the floating IPs that match no VM, each with its 1-based position in the file.
+    - `missing_modules` contains the kernel modules of NAT helpers that the datapath lacks.
     """
 
     router: int
@@ -609,7 +664,7 @@ class SwitchNat:
 
 
 class Underlay(NamedTuple):
-    """Of the bridge with the device towards other hosts: that port, IP versions, and tunnels' UDP ports."""
+    """The settings of an underlay bridge: the NIC's port, and the tunnels' IP versions and UDP ports."""
 
     ofport: int
     versions: tuple[int, ...]
@@ -617,7 +672,7 @@ class Underlay(NamedTuple):
 
 
 class TunnelPacket(NamedTuple):
-    """What the userspace datapath decapsulates: by destination MAC, IP version and UDP port."""
+    """The destination MAC, IP version and UDP port of packets that the userspace datapath decapsulates."""
 
     mac: int
     version: int
@@ -625,7 +680,7 @@ class TunnelPacket(NamedTuple):
 
 
 class TunnelGuard(NamedTuple):
-    """Packets that no network may carry, except those with the tags in `exempt`."""
+    """The tunnel packets to block in all networks, except the networks whose tags are in `exempt`."""
 
     packets: tuple[TunnelPacket, ...]
     exempt: frozenset[int]
@@ -636,10 +691,12 @@ NO_FEATURE_RESULTS: Mapping[str, Any] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """One bridge. Every tuple is sorted, so that the same intent gives the same flows byte for byte.
+    """All data that the OpenFlow apps need to generate the flows of one bridge.
 
-    carried: of ports with transferred connections in their zones.
-    underlay: None of every bridge that the file names. bond: it has an uplink's bond, and nothing else.
+    Every tuple is sorted, so that the same topology always produces identical flows.
+
+    `carried` lists the ports whose conntrack zones contain connections transferred from another host.
+    `underlay` is set only for an underlay bridge. `bond` is true for the dedicated bridge of a bonded uplink.
     """
 
     name: str

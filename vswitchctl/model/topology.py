@@ -1,4 +1,4 @@
-"""The public names of the topology document. The files in `model/document/` define them.
+"""Re-export the models of the topology file, which are defined in `model/document/`.
 
 The models check the type and the range of each key. `topology/validate.py` runs the checks that need the
 whole document, such as the search for duplicate addresses.
