@@ -31,7 +31,7 @@ PACKET_TOO_BIG = {4: (3, 4), 6: (2, 0)}
 See RFC 792, RFC 1191 section 4 and RFC 4443 section 3.2.
 """
 
-LONGEST = {4: 576, 6: 1280}
+MAX_ERROR_BYTES = {4: 576, 6: 1280}
 """The maximum size in bytes of an IP packet that contains an ICMP error, by IP version.
 
 See RFC 1812 section 4.3.2.3 and RFC 4443 section 2.4c.
@@ -56,9 +56,9 @@ def reject(frame: bytes) -> bytes | None:
     if packet is None:
         return None
     if packet.protocol == TCP:
-        return _reset(packet)
+        return _build_reset(packet)
     error_types = PORT_UNREACHABLE if packet.protocol == UDP else PROHIBITED
-    return _error(packet, *error_types[packet.version], packet.dst_mac, packet.dst)
+    return _build_error(packet, *error_types[packet.version], packet.dst_mac, packet.dst)
 
 
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
@@ -77,24 +77,24 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
     next_seq = (seq + packet.length - (offset >> 4) * 4) & 0xFFFFFFFF
     reverse = replace(packet, src=packet.dst, dst=packet.src, src_mac=packet.dst_mac, dst_mac=packet.src_mac)
     return (
-        _segment(packet, dst_port, src_port, ack, next_seq, _ACK, 0xFFFF),
-        _segment(reverse, src_port, dst_port, next_seq, ack, _ACK, window),
+        _build_segment(packet, dst_port, src_port, ack, next_seq, _ACK, 0xFFFF),
+        _build_segment(reverse, src_port, dst_port, next_seq, ack, _ACK, window),
     )
 
 
-def answered(frame: bytes, older: int = 0) -> bytes | None:
+def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
     """Return an empty TCP segment that the receiver of `frame` could have sent before `frame` arrived.
 
     The acknowledgement number is the sequence number of `frame` minus `older`. Return None if `frame` opens
     or resets a connection.
     """
     packet = read_ip(frame)
-    if packet is None or packet.protocol != TCP or not _one_to_one(packet) or len(packet.payload) < 20:
+    if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:
         return None
     src_port, dst_port, seq, ack, _, flags = unpack_from(">HHIIBB", packet.payload)
     if flags & (_SYN | _RST | _ACK) != _ACK:
         return None
-    return _segment(packet, dst_port, src_port, ack, seq - older & 0xFFFFFFFF, _ACK, 0xFFFF)
+    return _build_segment(packet, dst_port, src_port, ack, seq - older & 0xFFFFFFFF, _ACK, 0xFFFF)
 
 
 def icmp_error(
@@ -108,10 +108,10 @@ def icmp_error(
     packet = read_ip(frame)
     if packet is None or len(source_ip) != len(packet.src) or len(source_mac) != 6:
         return None
-    return _error(packet, kind, code, source_mac, source_ip, mtu)
+    return _build_error(packet, kind, code, source_mac, source_ip, mtu)
 
 
-def who_has(source_mac: bytes, source_ip: bytes, target_ip: bytes) -> bytes:
+def build_address_request(source_mac: bytes, source_ip: bytes, target_ip: bytes) -> bytes:
     """Return an ARP request for an IPv4 address, or a neighbour solicitation for an IPv6 address.
 
     See RFC 826 and RFC 4861 section 4.3.
@@ -128,11 +128,11 @@ def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> byte
     the receivers will remove the sender from their default routers.
     """
     if len(ip) == 4:
-        return who_has(mac, ip, ip)
+        return build_address_request(mac, ip, ip)
     return frames.neighbour_advertisement(Station(mac, ip), router=router)
 
 
-def _one_to_one(packet: IpPacket) -> bool:
+def _may_reply_to(packet: IpPacket) -> bool:
     """Check whether a packet may get a reply.
 
     The packet must be unicast and have a valid source address. A fragment must be the first fragment.
@@ -155,9 +155,9 @@ def _is_error(packet: IpPacket) -> bool:
     return False
 
 
-def _reset(packet: IpPacket) -> bytes | None:
+def _build_reset(packet: IpPacket) -> bytes | None:
     """Return the TCP reset with which a closed port replies to a segment (RFC 9293 section 3.10.7.1)."""
-    if not _one_to_one(packet) or len(packet.payload) < 20:
+    if not _may_reply_to(packet) or len(packet.payload) < 20:
         return None
     src_port, dst_port, seq, ack, offset, flags = unpack_from(">HHIIBB", packet.payload)
     data_length = packet.length - (offset >> 4) * 4
@@ -168,22 +168,24 @@ def _reset(packet: IpPacket) -> bytes | None:
     else:
         length = data_length + bool(flags & _SYN) + bool(flags & _FIN)
         seq, ack, reply_flags = 0, (seq + length) & 0xFFFFFFFF, _RST | _ACK
-    return _segment(packet, dst_port, src_port, seq, ack, reply_flags, 0)
+    return _build_segment(packet, dst_port, src_port, seq, ack, reply_flags, 0)
 
 
-def _segment(packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int) -> bytes:
+def _build_segment(
+    packet: IpPacket, port: int, to: int, seq: int, ack: int, flags: int, window: int
+) -> bytes:
     """Return an empty TCP segment that is addressed to the sender of `packet`."""
     sender, receiver = Station(packet.dst_mac, packet.dst), Station(packet.src_mac, packet.src)
     return frames.tcp_segment(sender, receiver, (port, to), seq=seq, ack=ack, flags=flags, window=window)
 
 
-def _error(
+def _build_error(
     packet: IpPacket, kind: int, code: int, source_mac: bytes, source: bytes, mtu: int = 0
 ) -> bytes | None:
     """Return an ICMP error that quotes the packet, or None if the standards forbid an error."""
-    if not _one_to_one(packet) or _is_error(packet):
+    if not _may_reply_to(packet) or _is_error(packet):
         return None
     header_bytes = 28 if packet.version == 4 else 48  # The error has an IP header and an ICMP header.
-    quoted = packet.whole[: LONGEST[packet.version] - header_bytes]
+    quoted = packet.whole[: MAX_ERROR_BYTES[packet.version] - header_bytes]
     receiver = Station(packet.src_mac, packet.src)
     return frames.icmp_error(Station(source_mac, source), receiver, kind, code, quoted, mtu)

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from openflow_apps.acl.directions import FROM, TO
-from openflow_apps.acl.gateway_ping import judged
+from openflow_apps.acl.gateway_ping import echo_reply_flows
 from openflow_apps.conntrack.transferred_connections import renewing
 from vswitchctl.memo import Latest
 from vswitchctl.model.flow import Entry, Flow
@@ -39,13 +39,13 @@ from vswitchctl.pipeline.tables import (
 )
 
 
-def _of_rule(rule: AclRule, number: int) -> tuple[Entry, ...]:
+def _cached_rule_flows(rule: AclRule, number: int) -> tuple[Entry, ...]:
     """Return the flows of an ACL rule from a cache that all bridges share."""
-    return _latest(rule.owner, rule.position, number)(rule, number)
+    return _rule_cache(rule.owner, rule.position, number)(rule, number)
 
 
 @lru_cache(maxsize=16384)
-def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
+def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
     """Return the cache for the flows of the rule at one position of an ACL set.
 
     If the rule changes, its new flows replace the cached flows.
@@ -53,25 +53,25 @@ def _latest(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, 
     return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
 
 
-def _open(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
+def _allow_all_flows(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
     """Yield the flows that allow all traffic in each direction for which an ACL set has no rules."""
     for direction, covers in ((FROM, covers_out), (TO, covers_in)):
         if not covers:
             yield from direction.open(number, cookie(owner))
 
 
-def _parts(acl_set: AclSet) -> Iterator[Part]:
+def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
     """Yield one group of flows for the directions without rules, and one group for each ACL rule."""
     number = acl_set.number
-    yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _open)
+    yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _allow_all_flows)
     for rule in acl_set.rules:
-        yield Part((number, rule.position), (rule, number), _of_rule)
+        yield Part((number, rule.position), (rule, number), _cached_rule_flows)
 
 
-def _states(owner: Owner) -> Iterator[Flow]:
+def _connection_state_flows(owner: Owner) -> Iterator[Flow]:
     for direction in (FROM, TO):
         yield from direction.states(cookie(owner))
-    yield from judged(cookie(owner))
+    yield from echo_reply_flows(cookie(owner))
 
 
 @dataclass(frozen=True)
@@ -89,9 +89,9 @@ class Acl:
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield a group of flows for each rule, so that only changed rules are compiled again."""
         if switch.acl_sets:
-            yield Part("states", (switch.owner,), _states)
+            yield Part("states", (switch.owner,), _connection_state_flows)
         for acl_set in switch.acl_sets:
-            yield from _parts(acl_set)
+            yield from _acl_set_parts(acl_set)
         for port in switch.carried:
             yield Part(("carried", port.zone), (port,), renewing)
 

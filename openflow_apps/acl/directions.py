@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.acl.gateway_ping import open_to_all, remembering
+from openflow_apps.acl.gateway_ping import allow_echo_replies, record_commit_action
 from openflow_apps.acl.rules import (
+    COMMITTED_MARK,
     ENDED,
     EST,
     ICMP_TYPES,
     INV,
     INVALID,
     IPS,
-    KNOWN,
     NEW,
     OPEN,
     REL,
     REPLY,
     RPL,
-    Side,
+    RuleTables,
     flows_of_rule,
 )
-from openflow_apps.acl.unfiltered import unfiltered
+from openflow_apps.acl.unfiltered import exempt_matches
 from openflow_apps.conntrack import recovered_connections
 from vswitchctl.model.document.acl import UNFOLLOWED
 from vswitchctl.model.flow import Entry, Flow
@@ -55,7 +55,7 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-BACK, UNFILTERED, ALONE, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
+FLOOD_TO_SENDER, UNFILTERED, UNTRACKED_ICMP, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
 """The flow priorities in tables ct_from and ct_to.
 
 From highest to lowest, the flows match:
@@ -69,12 +69,12 @@ From highest to lowest, the flows match:
 The acl_set tables use `TRACKED` for ports with ACLs, and `DEFAULT` for all other ports.
 """
 
-REVOKED_TOLD, STATELESS_TOLD, STATELESS_REJECT = 120, 111, 110
-REVOKED, REFUSED_TOLD, REFUSED, HELPED, ALLOWED = 100, 95, 90, 81, 80
+REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
+REVOKED, REFUSED_WITH_REPLY, REFUSED, WITH_HELPER, ALLOWED = 100, 95, 90, 81, 80
 """The flow priorities in tables commit_from and commit_to.
 
-The flows with `REVOKED_TOLD`, `STATELESS_TOLD` or `REFUSED_TOLD` also notify the sender with a TCP reset or
-an ICMP error.
+The flows with `REVOKED_WITH_REPLY`, `STATELESS_WITH_REPLY` or `REFUSED_WITH_REPLY` also notify the sender
+with a TCP reset or an ICMP error.
 """
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
@@ -84,13 +84,13 @@ A helper reads the control connection, and classifies the negotiated data connec
 ovs-actions(7).
 """
 
-LATER = (2, 2)
+LATER_FRAGMENT = (2, 2)
 """The ip_frag value and mask that match every fragment except the first. See ovs-fields(7)."""
 
-MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
+ENDED_MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
 """This bit of ct_mark is set after the ACLs have denied a packet in the connection's original direction."""
 
-OPENER = Bits(f.CT_MARK, 1, 1, "ct_mark")
+OPENER_MARK = Bits(f.CT_MARK, 1, 1, "ct_mark")
 """This bit of ct_mark is set if the interface that owns the conntrack zone opened the connection.
 
 After a live migration, ct_state does not show a packet's direction, so the flows use this bit instead. See
@@ -98,7 +98,7 @@ After a live migration, ct_state does not show a packet's direction, so the flow
 """
 
 
-def _is(*flags: int) -> tuple[int, int]:
+def _match_flags(*flags: int) -> tuple[int, int]:
     """Return the value and mask of a ct_state match that requires all of the given flags."""
     return sum(flags), sum(flags)
 
@@ -113,7 +113,7 @@ class Direction:
         self, tables: tuple[Table, Table, Table, Table, Table], port: Field | Bits, peer: dict[int, Field]
     ) -> None:
         self.ct, self.set, self.acl, self.commit, self.next = tables
-        self.side = Side(self.acl, self.commit, self.next, peer)
+        self.side = RuleTables(self.acl, self.commit, self.next, peer)
         self.port = port
         self.inbound = port is OUT_PORT
         entering = [load(ZONE, Var("zone")), ct(ZONE, table=self.set)]
@@ -125,7 +125,9 @@ class Direction:
         # Drop the copy of a flooded frame that is for the ingress port. Conntrack would mistake that copy for
         # an inbound packet.
         drop_own_flood = (
-            [Template(CT_TO, BACK, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})] if self.inbound else []
+            [Template(CT_TO, FLOOD_TO_SENDER, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})]
+            if self.inbound
+            else []
         )
         self.of_port = {
             False: (*tracked, select_acl_set, *drop_own_flood),
@@ -136,19 +138,24 @@ class Direction:
         The key is true if the port has rules for this direction.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
-        self._around = [*self._unfiltered(), *self._alone(), *self._commits(), *recovered.templates()]
+        self._shared_templates = [
+            *self._unfiltered(),
+            *self._untracked_icmp_templates(),
+            *self._commit_templates(),
+            *recovered.templates(),
+        ]
         self._states = [
-            *self._decided(),
+            *self._state_templates(),
             *recovered.unanswered(),
             Template(self.acl, DEFAULT, {}, [load(DENIED, 1)], goto=self.commit),
         ]
-        self._rejecting = list(self._rejects())
-        self._without = [Template(table, DEFAULT, {}, goto=NEXT) for table in (self.ct, self.set)]
+        self._rejecting = list(self._reject_templates())
+        self._default_templates = [Template(table, DEFAULT, {}, goto=NEXT) for table in (self.ct, self.set)]
 
     def _unfiltered(self) -> Iterator[Template]:
-        return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in unfiltered(self.inbound))
+        return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
-    def _alone(self) -> Iterator[Template]:
+    def _untracked_icmp_templates(self) -> Iterator[Template]:
         """Yield the templates that bypass conntrack for the ICMP types that conntrack treats as invalid.
 
         The ACL rules still check these packets. The inbound templates reset the verdict registers, because a
@@ -159,50 +166,52 @@ class Direction:
             ip = f.ETH_TYPE_IPV4 if protocol == f.PROTO_ICMP else f.ETH_TYPE_IPV6
             for icmp_type in icmp_types:
                 match: Match = {f.ETH_TYPE: ip, f.IP_PROTO: protocol, ICMP_TYPES[protocol]: icmp_type}
-                yield Template(self.ct, ALONE, match, reset_verdict, self.set)
+                yield Template(self.ct, UNTRACKED_ICMP, match, reset_verdict, self.set)
 
-    def _decided(self) -> Iterator[Template]:
+    def _state_templates(self) -> Iterator[Template]:
         """Yield the templates that allow or drop a packet by its connection state.
 
         The templates cover invalid packets, replies, related packets and non-first fragments.
         """
-        yield Template(self.acl, INVALID, {f.CT_STATE: _is(INV)})
+        yield Template(self.acl, INVALID, {f.CT_STATE: _match_flags(INV)})
         for state_flag in (RPL, REL):
-            yield Template(self.acl, ENDED, {f.CT_STATE: _is(state_flag), f.CT_MARK: (1, 1)})
-        yield Template(self.acl, REPLY, {f.CT_STATE: _is(EST, RPL)}, goto=NEXT)
-        yield Template(self.acl, REPLY, {f.CT_STATE: _is(NEW, REL)}, goto=self.commit)
-        yield Template(self.acl, REPLY - 1, {f.CT_STATE: _is(REL)}, goto=NEXT)
+            yield Template(self.acl, ENDED, {f.CT_STATE: _match_flags(state_flag), f.CT_MARK: (1, 1)})
+        yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(EST, RPL)}, goto=NEXT)
+        yield Template(self.acl, REPLY, {f.CT_STATE: _match_flags(NEW, REL)}, goto=self.commit)
+        yield Template(self.acl, REPLY - 1, {f.CT_STATE: _match_flags(REL)}, goto=NEXT)
         for ip in IPS:
-            later: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER}
-            ended: Match = {**later, f.CT_STATE: _is(EST), f.CT_MARK: (1, 1)}
+            later: Match = {f.ETH_TYPE: ip, f.IP_FRAG: LATER_FRAGMENT}
+            ended: Match = {**later, f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
             yield Template(self.acl, ENDED, ended)
             yield Template(self.acl, REPLY - 2, later, goto=self.commit)
 
-    def _commits(self) -> Iterator[Template]:
+    def _commit_templates(self) -> Iterator[Template]:
         """Yield the templates that commit new connections, and update ct_mark if the ACL verdict changes."""
-        established: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (0, 1)}
-        ended: Match = {f.CT_STATE: _is(EST), f.CT_MARK: (1, 1)}
-        end, resume = ([load(MARK, value)] for value in (1, 0))
-        initial_marks = [load(KNOWN, 1)] if self.inbound else [load(OPENER, 1), load(KNOWN, 1)]
-        record_commit = [] if self.inbound else [remembering()]
+        established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (0, 1)}
+        ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
+        end, resume = ([load(ENDED_MARK, value)] for value in (1, 0))
+        initial_marks = (
+            [load(COMMITTED_MARK, 1)] if self.inbound else [load(OPENER_MARK, 1), load(COMMITTED_MARK, 1)]
+        )
+        record_commit = [] if self.inbound else [record_commit_action()]
         for ip in IPS:
             family: Match = {f.ETH_TYPE: ip}
             denied: Match = {**family, DENIED: 1, **established}
             yield Template(self.commit, REVOKED, denied, [ct(ZONE, commit=True, execute=end)])
-            new_connection: Match = {**family, f.CT_STATE: _is(NEW)}
+            new_connection: Match = {**family, f.CT_STATE: _match_flags(NEW)}
             begin = [ct(ZONE, commit=True, execute=initial_marks), *record_commit]
             yield Template(self.commit, ALLOWED, new_connection, begin, goto=NEXT)
             for protocol, (port, server) in HELPERS.items():
                 commit_with_helper = [ct(ZONE, commit=True, execute=initial_marks, helper=server)]
                 match: Match = {**new_connection, f.IP_PROTO: protocol, port: server}
-                yield Template(self.commit, HELPED, match, commit_with_helper, goto=NEXT)
+                yield Template(self.commit, WITH_HELPER, match, commit_with_helper, goto=NEXT)
             allowed_again: Match = {**family, **ended}
             reply_actions = [ct(ZONE, commit=True, execute=resume), *record_commit]
             yield Template(self.commit, ALLOWED, allowed_again, reply_actions, goto=NEXT)
         yield Template(self.commit, REFUSED, {DENIED: 1})
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
-    def _rejects(self) -> Iterator[Template]:
+    def _reject_templates(self) -> Iterator[Template]:
         """Yield the templates that drop a rejected packet and trigger a TCP reset or an ICMP error.
 
         Only unicast packets that were not flooded get a reply. Only the real destination may reply, and the
@@ -213,12 +222,18 @@ class Direction:
         if self.inbound:
             match = {**match, FLOODED: 0}
         for ip in IPS:
-            revoked: Match = {**match, DENIED: 1, f.ETH_TYPE: ip, f.CT_STATE: _is(EST), f.CT_MARK: (0, 1)}
-            end = ct(ZONE, commit=True, execute=[load(MARK, 1)])
-            yield Template(self.commit, REVOKED_TOLD, revoked, [end, *punted])
-        yield Template(self.commit, STATELESS_TOLD, {**match, DENIED: 0}, punted)
+            revoked: Match = {
+                **match,
+                DENIED: 1,
+                f.ETH_TYPE: ip,
+                f.CT_STATE: _match_flags(EST),
+                f.CT_MARK: (0, 1),
+            }
+            end = ct(ZONE, commit=True, execute=[load(ENDED_MARK, 1)])
+            yield Template(self.commit, REVOKED_WITH_REPLY, revoked, [end, *punted])
+        yield Template(self.commit, STATELESS_WITH_REPLY, {**match, DENIED: 0}, punted)
         yield Template(self.commit, STATELESS_REJECT, {REJECTED: 1, DENIED: 0})
-        yield Template(self.commit, REFUSED_TOLD, {**match, DENIED: 1}, punted)
+        yield Template(self.commit, REFUSED_WITH_REPLY, {**match, DENIED: 1}, punted)
 
     def around(self, mark: int, *, tracked: bool, rejecting: bool) -> Iterator[Flow]:
         """Yield the conntrack flows that all ports of a bridge share.
@@ -226,8 +241,8 @@ class Direction:
         A bridge without ACLs needs only two default flows.
         """
         for template in (
-            *self._without,
-            *(self._around if tracked else ()),
+            *self._default_templates,
+            *(self._shared_templates if tracked else ()),
             *(self._rejecting if rejecting else ()),
         ):
             yield template(mark)
@@ -240,10 +255,10 @@ class Direction:
         """Yield the flows that allow all packets of this direction, even if conntrack finds them invalid."""
         match: Match = {ACL_SET: number}
         yield flow(self.acl, OPEN, match, goto=self.commit, cookie=mark)
-        untracked: Match = {ACL_SET: number, f.CT_STATE: _is(INV)}
+        untracked: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
         yield flow(self.acl, INVALID + 1, untracked, goto=NEXT, cookie=mark)
         if self.inbound:
-            yield open_to_all(number, mark)
+            yield allow_echo_replies(number, mark)
 
     def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
         """Return the flows of one rule. `number` identifies the ACL set that contains the rule."""

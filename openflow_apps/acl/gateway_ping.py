@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.acl.rules import ENDED, FAMILIES, ICMP_TYPES, INVALID, KNOWN, REPLY
+from openflow_apps.acl.rules import COMMITTED_MARK, ENDED, FAMILIES, ICMP_TYPES, INVALID, REPLY
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct_clear, load, move
@@ -21,7 +21,9 @@ from vswitchctl.pipeline.tables import ACL_TO, NEXT
 UNTRACKED = (0, 0x20)
 """The ct_state match -trk, which selects packets that have not passed conntrack. See ovs-fields(7)."""
 
-_NOW, _BEFORE = (Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1))
+_COMMITTED_NOW, _COMMITTED_BEFORE = (
+    Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1)
+)
 
 _REPLIES: tuple[Match, ...] = tuple(
     {
@@ -35,7 +37,7 @@ _REPLIES: tuple[Match, ...] = tuple(
 """The matches for a gateway's echo replies. Unlike the replies of endpoints, these replies are untracked."""
 
 # These flows have a lower priority than stateless ACL rules, and a higher priority than stateful rules.
-_JUDGED = [
+_ECHO_REPLY_TEMPLATES = [
     template
     for reply in _REPLIES
     for template in (
@@ -45,25 +47,25 @@ _JUDGED = [
 ]
 
 
-def remembering() -> Action:
+def record_commit_action() -> Action:
     """Return the action that records that this packet has committed a connection in the sender's zone."""
-    return load(_NOW, 1)
+    return load(_COMMITTED_NOW, 1)
 
 
-def forgetting() -> list[Action]:
+def clear_connection_state() -> list[Action]:
     """Return the actions that clear the connection state of an echo request.
 
     The actions first record in a register whether conntrack already knew the connection.
     """
-    return [move(KNOWN, _BEFORE), ct_clear()]
+    return [move(COMMITTED_MARK, _COMMITTED_BEFORE), ct_clear()]
 
 
-def judged(mark: int) -> Iterator[Flow]:
+def echo_reply_flows(mark: int) -> Iterator[Flow]:
     """Yield the flows that allow a gateway's echo reply only if conntrack knows the connection."""
-    return (template(mark) for template in _JUDGED)
+    return (template(mark) for template in _ECHO_REPLY_TEMPLATES)
 
 
-def open_to_all(number: int, mark: int) -> Flow:
+def allow_echo_replies(number: int, mark: int) -> Flow:
     """Return the flow that allows all echo replies from gateways for an ACL set without inbound rules."""
     match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
     return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)

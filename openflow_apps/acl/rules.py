@@ -33,7 +33,7 @@ ACL set. Each of the two ranges has room for 32 ACLs with 1000 positions each.
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
 """The flag bits of the field ct_state. See ovs-fields(7)."""
 
-KNOWN = Bits(f.CT_MARK, 4, 1, "ct_mark")
+COMMITTED_MARK = Bits(f.CT_MARK, 4, 1, "ct_mark")
 """This bit of ct_mark is set when a connection is committed.
 
 A UDP connection without a reply keeps the state +new. The bit ensures that such a connection is logged only
@@ -45,7 +45,7 @@ PORTS = {f.PROTO_TCP: f.TCP_DST, f.PROTO_UDP: f.UDP_DST, f.PROTO_SCTP: f.SCTP_DS
 ICMP_TYPES = {f.PROTO_ICMP: f.ICMP_TYPE, f.PROTO_ICMPV6: f.ICMPV6_TYPE}
 IPS = tuple(FAMILIES.values())
 
-VALUES: frozenset[Field | Bits] = frozenset(
+VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
     (
         *(f.IPV4_SRC, f.IPV4_DST, f.IPV6_SRC, f.IPV6_DST, f.ETH_SRC, f.ETH_DST),
         *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
@@ -57,7 +57,7 @@ No other part of a match depends on these values, so a template can treat them a
 """
 
 
-SHAPES_KEPT = 4096
+MAX_CACHED_TEMPLATES = 4096
 """The maximum number of cached templates.
 
 Port ranges use up to 16 masks, and each mask needs its own template.
@@ -68,7 +68,7 @@ _CLAUSES = {position: conjunction(Var("conjunction"), position, 2) for position 
 _DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE, Var("rule"))
 
 
-class Side(NamedTuple):
+class RuleTables(NamedTuple):
     """The table for the ACL rules of one direction, and the tables to which the rules send packets.
 
     `peer` maps an IP version to the field that holds the peer's address. The key 0 stands for MAC addresses.
@@ -92,35 +92,35 @@ class _Terms(NamedTuple):
     values: Sequence[int] = (0,)
 
 
-def flows_of_rule(side: Side, rule: AclRule, number: int) -> Iterator[Entry]:
+def flows_of_rule(side: RuleTables, rule: AclRule, number: int) -> Iterator[Entry]:
     """Yield the flows of an ACL rule.
 
     A rule with several peers and several ports uses a conjunctive match. Any other rule has one flow for each
     pair of a peer and a port.
     """
-    writer = _Writer(side, rule, number)
+    writer = _RuleFlowBuilder(side, rule, number)
     for family in rule.families_apart:
-        base = _base(rule, family)
-        peers = _peers(rule, family, side.peer)
-        ports = _ports(rule)
-        if _count(peers) > 1 and _count(ports) > 1:
+        base = _match_protocol(rule, family)
+        peers = _group_peers(rule, family, side.peer)
+        ports = _group_ports(rule)
+        if _count_values(peers) > 1 and _count_values(ports) > 1:
             for position, clauses in enumerate((peers, ports), 1):
                 for terms in clauses:
                     yield from writer.clause(base, terms, position)
             continue
         for single_term, varying_terms in (
-            product(ports, peers) if _count(peers) > 1 else product(peers, ports)
+            product(ports, peers) if _count_values(peers) > 1 else product(peers, ports)
         ):
-            yield from writer.verdict({**base, **_first(single_term)}, varying_terms)
+            yield from writer.verdict({**base, **_match_first_value(single_term)}, varying_terms)
     if writer.conjunctive:
         yield from writer.verdict({f.CONJ_ID: (rule.conjunction, f.CONJ_ID.full)}, _Terms({}))
 
 
-def _count(some: Iterable[_Terms]) -> int:
+def _count_values(some: Iterable[_Terms]) -> int:
     return sum(len(terms.values) for terms in some)
 
 
-def _first(terms: _Terms) -> Match:
+def _match_first_value(terms: _Terms) -> Match:
     """Return the match for the first address or port in `terms`."""
     if terms.field is None:
         return terms.match
@@ -128,10 +128,10 @@ def _first(terms: _Terms) -> Match:
     return {**terms.match, terms.field: (terms.values[0], mask)}
 
 
-class _Writer:
+class _RuleFlowBuilder:
     """Builds the flows of one rule. Flows that differ only in an address or a port share a template."""
 
-    def __init__(self, side: Side, rule: AclRule, number: int) -> None:
+    def __init__(self, side: RuleTables, rule: AclRule, number: int) -> None:
         self._side = side
         self._rule = rule
         self._number = number
@@ -149,7 +149,10 @@ class _Writer:
             value, mask = f.CT_VALID if f.CT_STATE in match else (0, 0)
             new: Match = {**match, f.CT_STATE: (value | NEW, mask | NEW)}
             for tracked in (0, 1):
-                marked: Match = {**new, f.CT_MARK: (tracked << KNOWN.offset, 1 << KNOWN.offset)}
+                marked: Match = {
+                    **new,
+                    f.CT_MARK: (tracked << COMMITTED_MARK.offset, 1 << COMMITTED_MARK.offset),
+                }
                 yield from self._flows(marked, terms, *self._outcome(log=not tracked))
             later: Match = {**match, f.CT_STATE: (value, mask | NEW)}
             yield from self._flows(later, terms, *self._outcome(log=False))
@@ -179,10 +182,14 @@ class _Writer:
         """Return a flow for each address or port in `terms`. `values` fills the variables of the actions."""
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, match_value in match.items():
-            if target in VALUES and isinstance(match_value, tuple) and isinstance(match_value[0], int):
+            if (
+                target in VARIABLE_FIELDS
+                and isinstance(match_value, tuple)
+                and isinstance(match_value[0], int)
+            ):
                 shape[target] = Var(target.name), match_value[1]
                 values[target.name] = match_value[0]
-        template = _shape(self._side.acl, tuple(shape.items()), tuple(actions), goto)
+        template = _cached_template(self._side.acl, tuple(shape.items()), tuple(actions), goto)
         values |= {"set": self._number, "priority": self._priority}
         if "rule" in template.vars:
             values["rule"] = self._cookie
@@ -191,8 +198,8 @@ class _Writer:
         return template.each(self._cookie, terms.field.name, terms.values, **values)
 
 
-@lru_cache(maxsize=SHAPES_KEPT)
-def _shape(
+@lru_cache(maxsize=MAX_CACHED_TEMPLATES)
+def _cached_template(
     table: Table,
     match: tuple[tuple[Field | Bits, MatchValue], ...],
     actions: tuple[Action, ...],
@@ -202,28 +209,28 @@ def _shape(
     return Template(table, Var("priority"), dict(match), actions, goto)
 
 
-def _base(rule: AclRule, family: int) -> dict[Field | Bits, MatchValue]:
+def _match_protocol(rule: AclRule, family: int) -> dict[Field | Bits, MatchValue]:
     match: dict[Field | Bits, MatchValue] = {}
     if family:
         match[f.ETH_TYPE] = FAMILIES[family]
     if rule.protocol is not None:
         match[f.IP_PROTO] = rule.protocol
-    return match | _icmp_type(rule)
+    return match | _match_icmp_type(rule)
 
 
-def _of_connection(protocol: int) -> dict[Field | Bits, MatchValue]:
+def _match_connection(protocol: int) -> dict[Field | Bits, MatchValue]:
     return {f.CT_STATE: f.CT_VALID, f.CT_NW_PROTO: protocol}
 
 
-def _icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
+def _match_icmp_type(rule: AclRule) -> dict[Field | Bits, MatchValue]:
     if rule.protocol is None or rule.icmp_type is None:
         return {}
     if rule.of_connections:
-        return {**_of_connection(rule.protocol), f.CT_TP_SRC: rule.icmp_type}
+        return {**_match_connection(rule.protocol), f.CT_TP_SRC: rule.icmp_type}
     return {ICMP_TYPES[rule.protocol]: rule.icmp_type}
 
 
-def _peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
+def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]:
     if rule.peers is None:
         return [_Terms({})]
     addresses_by_mask = defaultdict[tuple[int, int], list[int]](list)
@@ -236,13 +243,13 @@ def _peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_Terms]
     ]
 
 
-def _ports(rule: AclRule) -> list[_Terms]:
+def _group_ports(rule: AclRule) -> list[_Terms]:
     if rule.ports is None or rule.protocol is None:
         return [_Terms({})]
     ports_by_mask = defaultdict[int, list[int]](list)
     for value, mask in rule.ports:
         ports_by_mask[mask].append(value)
     base, field = (
-        (_of_connection(rule.protocol), f.CT_TP_DST) if rule.stateful else ({}, PORTS[rule.protocol])
+        (_match_connection(rule.protocol), f.CT_TP_DST) if rule.stateful else ({}, PORTS[rule.protocol])
     )
     return [_Terms({**base, field: (0, mask)}, field, values) for mask, values in ports_by_mask.items()]

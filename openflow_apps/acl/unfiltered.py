@@ -25,7 +25,7 @@ See RFC 2131 section 4.1 and RFC 8415 section 7.2.
 """
 
 
-def unfiltered(inbound: bool) -> Iterator[Match]:
+def exempt_matches(inbound: bool) -> Iterator[Match]:
     """Yield the matches for the packets that are exempt from ACLs.
 
     If `inbound` is true, the DHCP matches select the server's replies instead of the client's requests.

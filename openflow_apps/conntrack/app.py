@@ -11,7 +11,7 @@ from itertools import product
 
 from openflow_apps.acl.directions import FROM, TO, UNFILTERED
 from openflow_apps.conntrack import recovered_connections
-from openflow_apps.conntrack.transferred_connections import confirm, confirming
+from openflow_apps.conntrack.transferred_connections import confirm_connection, confirming
 from openflow_apps.icmp_arp_tcp_replies import reject
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
@@ -37,7 +37,7 @@ from vswitchctl.pipeline.tables import (
 )
 
 
-def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
+def reject_outbound(packet: PacketIn) -> Iterator[PacketOut]:
     """Reply to a packet that an outbound rule rejected. The reply leaves through the ingress port."""
     reply = reject(packet.data)
     if reply is not None:
@@ -45,7 +45,7 @@ def to_sender(packet: PacketIn) -> Iterator[PacketOut]:
         yield continue_in(TO.next, reply, registers)
 
 
-def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
+def reject_inbound(packet: PacketIn) -> Iterator[PacketOut]:
     """Reply to a packet that an inbound rule rejected, as if the receiver had sent the reply."""
     reply = reject(packet.data)
     if reply is not None:
@@ -53,27 +53,27 @@ def from_receiver(packet: PacketIn) -> Iterator[PacketOut]:
         yield continue_in(FROM.next, reply, registers, in_port=packet.register(OUT_PORT))
 
 
-def _serviced(owner: Owner) -> Iterator[Flow]:
+def _service_exemption_flows(owner: Owner) -> Iterator[Flow]:
     """Yield the flows that exempt the traffic of a network's DHCP and DNS service from ACLs."""
     for table in (CT_FROM, CT_TO):
         yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=NEXT, cookie=cookie(owner))
 
 
-_OF_PORT = {
+_PORT_TEMPLATES = {
     (covers_in, covers_out): TemplateSet(*FROM.of_port[covers_out], *TO.of_port[covers_in])
     for covers_in, covers_out in product((False, True), (False, True))
 }
 
 
-def _of_port(ofport: int, acl: PortAcl) -> Iterator[Entry]:
-    return _OF_PORT[acl.coverage[:2]].of(cookie(acl.owner), ofport, acl.zone, acl.set)
+def _port_flows(ofport: int, acl: PortAcl) -> Iterator[Entry]:
+    return _PORT_TEMPLATES[acl.coverage[:2]].of(cookie(acl.owner), ofport, acl.zone, acl.set)
 
 
 def _port_part(port: SwitchPort) -> Part:
-    return Part(port.ofport, (port.ofport, port.acl), _of_port)
+    return Part(port.ofport, (port.ofport, port.acl), _port_flows)
 
 
-def _around(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
+def _shared_flows(owner: Owner, tracked: bool, rejects_in: bool, rejects_out: bool) -> Iterator[Flow]:
     for direction, rejecting in ((FROM, rejects_out), (TO, rejects_in)):
         yield from direction.around(cookie(owner), tracked=tracked, rejecting=rejecting)
 
@@ -87,11 +87,11 @@ class Conntrack:
     reads: tuple[str, ...] = ("owner", "networks", "ports", "carried", "services")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
-            Opcode.REJECT_SENDER: to_sender,
-            Opcode.REJECT_RECEIVER: from_receiver,
-            Opcode.RENEWED: confirm,
-            Opcode.FORGOTTEN: recovered_connections.begin,
-            Opcode.ASKED: recovered_connections.ask,
+            Opcode.REJECT_SENDER: reject_outbound,
+            Opcode.REJECT_RECEIVER: reject_inbound,
+            Opcode.RENEWED: confirm_connection,
+            Opcode.FORGOTTEN: recovered_connections.start_recovery,
+            Opcode.ASKED: recovered_connections.probe_client,
         }
     )
 
@@ -106,9 +106,9 @@ class Conntrack:
             coverages = {port.acl.coverage for port in with_acls if port.acl is not None}
             rejects_in = any(coverage.rejects_in for coverage in coverages)
             rejects_out = any(coverage.rejects_out for coverage in coverages)
-            yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _around)
+            yield Part("shared", (switch.owner, bool(with_acls), rejects_in, rejects_out), _shared_flows)
         if switch.services and with_acls:
-            yield Part("services", (switch.owner,), _serviced)
+            yield Part("services", (switch.owner,), _service_exemption_flows)
         yield Parts(with_acls, _port_part)
         for port in switch.carried:
             yield Part(("carried", port.zone), (port,), confirming)

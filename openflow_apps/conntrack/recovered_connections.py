@@ -8,10 +8,10 @@ Only the client knows whether the connection exists, so the daemon probes the cl
 acknowledges an old segment of an existing connection, and otherwise sends a reset (RFC 9293 section 3.10.7).
 No data passes until the client has confirmed a connection that the rules allow.
 
-- After the server's segment is denied, `begin` sends an empty segment through conntrack on behalf of the
-  client. If the connection is still unknown, the switch commits it and marks it as ended. The rules for the
-  client's direction then check the empty segment.
-- If the rules allow that segment, `ask` sends the probe to the client.
+- After the server's segment is denied, `start_recovery` sends an empty segment through conntrack on behalf of
+  the client. If the connection is still unknown, the switch commits it and marks it as ended. The rules for
+  the client's direction then check the empty segment.
+- If the rules allow that segment, `probe_client` sends the probe to the client.
 - If the client acknowledges the probe, the connection continues with the client as its initiator. The server
   retransmits the denied segment.
 - If the client sends a reset, the switch drops the reset unless the rule's action is `reject`. A port scan
@@ -25,10 +25,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from openflow_apps.acl.gateway_ping import remembering
+from openflow_apps.acl.gateway_ping import record_commit_action
 from openflow_apps.acl.rules import ENDED as ENDED_REPLY
 from openflow_apps.acl.rules import IPS, NEW, RPL
-from openflow_apps.icmp_arp_tcp_replies import answered, reject
+from openflow_apps.icmp_arp_tcp_replies import build_reverse_segment, reject
 from vswitchctl.model.state.conntrack import ASKED, ENDED, FROM_PORT, KNOWN, TOLD
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import ct, encoded, load, move
@@ -47,25 +47,25 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-UNTOLD, JUDGED, FORGOTTEN = 132, 131, 130
+DROP_SILENTLY, RULES_CHECKED, FORGOTTEN = 132, 131, 130
 """The priorities of the recovery flows in the commit tables. They override the flows for denied packets."""
 
-RESET, GOES_ON = 83, 82
+RESET, CONFIRMED = 83, 82
 """The priorities in the commit tables for a client's reset or acknowledgement during a recovery.
 
 These flows override the flows for other allowed packets.
 """
 
-LOST, KNOWN_BY_NOW = 111, 110
+LOST, ALREADY_TRACKED = 111, 110
 """The priorities of the recovery flows in the acl_set tables. They override the flows of the ports."""
 
 MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
 """The bits of ct_mark that the ACL and conntrack flows use."""
 
-WAITS = ENDED | ASKED
+UNCONFIRMED_MARK = ENDED | ASKED
 """The ct_mark value of a lost connection that the client has not confirmed yet."""
 
-OLDER = 1 << 28
+PROBE_SEQUENCE_OFFSET = 1 << 28
 """The number of bytes by which a probe's sequence number lies behind the denied TCP segment.
 
 The offset is applied at most twice. It exceeds the TCP windows of real hosts, which are a few MiB (RFC 7323
@@ -88,29 +88,42 @@ class Stage(NamedTuple):
     def templates(self) -> Iterator[Template]:
         """Yield the recovery templates for the acl_set and commit tables of a bridge with ACL rules."""
         yield from self._committing()
-        yield Template(self.commit, UNTOLD, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
-        yield Template(self.commit, JUDGED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
+        yield Template(self.commit, DROP_SILENTLY, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
+        yield Template(self.commit, RULES_CHECKED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
         clear_marks = [load(Bits(f.CT_MARK, bit.bit_length() - 1, 1, "ct_mark"), 0) for bit in (ENDED, ASKED)]
-        resume = [ct(ZONE, commit=True, execute=clear_marks), *(() if self.inbound else (remembering(),))]
+        resume = [
+            ct(ZONE, commit=True, execute=clear_marks),
+            *(() if self.inbound else (record_commit_action(),)),
+        ]
         for ip in IPS:
             tcp: Match = {f.ETH_TYPE: ip, f.IP_PROTO: f.PROTO_TCP}
             denied: Match = {**tcp, DENIED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
             if self.inbound:
                 denied = {**denied, FLOODED: 0}
             ack_only = (_ACK, _SYN | _RST | _ACK)
-            for field, bits in ((f.CT_STATE, NEW), (f.CT_MARK, WAITS)):
+            for field, bits in ((f.CT_STATE, NEW), (f.CT_MARK, UNCONFIRMED_MARK)):
                 match: Match = {**denied, field: (bits, bits), f.TCP_FLAGS: ack_only}
                 yield Template(self.commit, FORGOTTEN, match, tenant_punt(Opcode.FORGOTTEN, self.commit))
-            reset: Match = {**tcp, f.TCP_FLAGS: (_RST, _RST), f.CT_MARK: (WAITS, WAITS | TOLD)}
+            reset: Match = {
+                **tcp,
+                f.TCP_FLAGS: (_RST, _RST),
+                f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK | TOLD),
+            }
             yield Template(self.commit, RESET, reset)
-            yield Template(self.commit, GOES_ON, {**tcp, f.CT_MARK: (WAITS, WAITS)}, resume, self.next)
+            yield Template(
+                self.commit,
+                CONFIRMED,
+                {**tcp, f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)},
+                resume,
+                self.next,
+            )
 
     def _committing(self) -> Iterator[Template]:
         """Yield the templates that commit a lost connection when the daemon starts its recovery.
 
         The recovery stops if the connection was transferred or opened again in the meantime.
         """
-        mark = WAITS | KNOWN | (0 if self.inbound else FROM_PORT)
+        mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
         rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
         commit_unconfirmed = ct(ZONE, commit=True, execute=[load(MARKS, mark), rejected])
         unknown: Match = {ASKING: 1, f.CT_MARK: (0, ASKED)}
@@ -118,11 +131,11 @@ class Stage(NamedTuple):
         for ip in IPS:
             lost: Match = {**unknown, f.ETH_TYPE: ip, f.CT_STATE: (NEW, NEW)}
             yield Template(self.set, LOST, lost, [commit_unconfirmed, recirculate])
-        yield Template(self.set, KNOWN_BY_NOW, unknown)
+        yield Template(self.set, ALREADY_TRACKED, unknown)
 
     def unanswered(self) -> Iterator[Template]:
         """Yield the template that denies the server's segments until the client confirms the connection."""
-        unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (WAITS, WAITS)}
+        unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)}
         yield Template(self.acl, ENDED_REPLY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
 
 
@@ -130,12 +143,12 @@ FROM = Stage(ACL_SET_FROM, ACL_FROM, COMMIT_FROM, GATEWAY, inbound=False)
 TO = Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, inbound=True)
 
 
-def begin(packet: PacketIn) -> Iterator[PacketOut]:
+def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
     """Start to recover a lost TCP connection after the ACL rules denied a segment from the server.
 
     The packet-out sends an empty segment through conntrack and the rules on behalf of the client.
     """
-    opening = answered(packet.data, OLDER)
+    opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
     if opening is None:
         return
     # If an outbound rule denied the segment, the TCP client is the remote peer. If an inbound rule denied the
@@ -152,12 +165,12 @@ def begin(packet: PacketIn) -> Iterator[PacketOut]:
     yield PacketOut(opening, encoded(*actions), OFPP_CONTROLLER if from_peer else port)
 
 
-def ask(packet: PacketIn) -> Iterator[PacketOut]:
+def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
     """Send a probe to the TCP client if the ACL rules allow the client to open the connection.
 
     If the rules deny both directions, send a reset to the server instead.
     """
-    segment = answered(packet.data)
+    segment = build_reverse_segment(packet.data)
     denied, to_peer = packet.register(DENIED), packet.table == COMMIT_TO.id
     port = packet.register(OUT_PORT) if to_peer else packet.in_port
     frame = reject(segment) if denied and segment is not None else segment

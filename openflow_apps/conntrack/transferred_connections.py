@@ -44,7 +44,7 @@ from vswitchctl.pipeline.tables import (
 MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
 """The bits of ct_mark that change when a transferred connection is committed again."""
 
-KNOWN, ENDS = 32995, 32994
+ALLOW_TRANSFERRED, DROP_TRANSFERRED = 32995, 32994
 """The priorities of transferred connections in the acl tables.
 
 They are below the stateless rules, and above the flows that match the connection state.
@@ -84,12 +84,14 @@ class Stage(NamedTuple):
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
             opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
-            yield Template(self.acl, KNOWN, opening, renew)
+            yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
         reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
         # Clear the state of outbound replies. An invalid packet would otherwise stay invalid in the next
         # conntrack zone, which belongs to a NAT router or to the receiver.
-        yield Template(self.acl, KNOWN, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next)
-        yield Template(self.acl, ENDS, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
+        yield Template(
+            self.acl, ALLOW_TRANSFERRED, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next
+        )
+        yield Template(self.acl, DROP_TRANSFERRED, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
         """Yield the template that sends the daemon a copy of the packet that renewed a connection."""
@@ -115,7 +117,7 @@ def confirming(port: PortAcl) -> Iterator[Flow]:
     return (template(cookie(port.owner), zone=port.zone) for template in _CONFIRMING)
 
 
-def confirm(packet: PacketIn) -> Iterator[PacketOut]:
+def confirm_connection(packet: PacketIn) -> Iterator[PacketOut]:
     """Send a TCP acknowledgement from each side through conntrack, so that the connection is established.
 
     The second segment clears the RENEWED bit of ct_mark. Neither segment leaves the switch.

@@ -31,11 +31,11 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-ASKED, PASSED_ON, HELD = 123, 122, 121
+TO_SERVICE, FORWARD, DROP_OTHER = 123, 122, 121
 """The priorities of the DHCP service's flows in table arp_nd.
 
-`ASKED` is for requests to the service. `PASSED_ON` is for ARP packets and packets to be routed that are sent
-to the service's MAC address. `HELD` drops all other frames to that MAC address.
+`TO_SERVICE` is for requests to the service. `FORWARD` is for ARP packets and packets to be routed that are
+sent to the service's MAC address. `DROP_OTHER` drops all other frames to that MAC address.
 """
 
 NOT_FORWARDED = 110
@@ -44,7 +44,7 @@ NOT_FORWARDED = 110
 UNREACHABLE, OWN_SOURCE, OTHER_SOURCE = 101, 100, 95
 """The priorities of the service's flows in table source_address, above the shared port security flows."""
 
-DNS = 53
+DNS_PORT = 53
 """The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
 
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
@@ -53,12 +53,12 @@ _V6: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6}
 _UDP: Match = {f.IP_PROTO: f.PROTO_UDP}
 _TCP: Match = {f.IP_PROTO: f.PROTO_TCP}
 _ICMPV6: Match = {**_V6, f.IP_PROTO: f.PROTO_ICMPV6}
-_IN: Match = {NETWORK: Var("network")}
+_IN_NETWORK: Match = {NETWORK: Var("network")}
 _TO_SERVICE: list[Action] = [set_field(f.ETH_DST, Var("mac")), load(MESH, SERVICE)]
 
 
-def _asked(match: Match, *actions: Action) -> Template:
-    return Template(ARP_ND, ASKED, {**_IN, **match}, [*actions, *_TO_SERVICE], goto=NEXT)
+def _to_service_template(match: Match, *actions: Action) -> Template:
+    return Template(ARP_ND, TO_SERVICE, {**_IN_NETWORK, **match}, [*actions, *_TO_SERVICE], goto=NEXT)
 
 
 _FROM_PORT: Match = {f.IN_PORT: Var("port")}
@@ -80,35 +80,39 @@ _FROM_SERVICE_PORT = (
 # broadcast, because Linux drops a unicast that is for a former address of the service or that comes from
 # 0.0.0.0.
 _CLIENTS = {
-    4: [_asked({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))],
+    4: [
+        _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
+    ],
     6: [
-        _asked({**_V6, **_UDP, f.UDP_SRC: 546, f.UDP_DST: 547}),
-        _asked({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_RS}),
+        _to_service_template({**_V6, **_UDP, f.UDP_SRC: 546, f.UDP_DST: 547}),
+        _to_service_template({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_RS}),
     ],
 }
 # DNS queries to the gateway's address go to the DNS service. The gateway handles all other traffic to that
 # address.
-_AT_GATEWAY = {
+_DNS_TO_GATEWAY = {
     version: [
-        _asked({**ip, field: Var("address"), **protocol, port: DNS})
+        _to_service_template({**ip, field: Var("address"), **protocol, port: DNS_PORT})
         for protocol, port in ((_UDP, f.UDP_DST), (_TCP, f.TCP_DST))
     ]
     for version, ip, field in ((4, _V4, f.IPV4_DST), (6, _V6, f.IPV6_DST))
 }
-_SOLICITED = _asked({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ICMPV6_CODE: 0, f.ND_TARGET: Var("address")})
-_OWN = {
+_SOLICITED = _to_service_template(
+    {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ICMPV6_CODE: 0, f.ND_TARGET: Var("address")}
+)
+_TO_OWN_ADDRESS = {
     4: [
-        _asked({**_V4, f.IPV4_DST: Var("address")}),
-        _asked({**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("address")}),
+        _to_service_template({**_V4, f.IPV4_DST: Var("address")}),
+        _to_service_template({**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("address")}),
     ],
-    6: [_asked({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
+    6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
 # The service's router advertisements name its link-local address as the router. Clients therefore send
 # packets for other networks to the service's MAC address, and this flow redirects the packets to the gateway.
 _ROUTED = Template(
     ARP_ND,
-    PASSED_ON,
-    {**_IN, f.ETH_DST: Var("mac"), f.ETH_TYPE: Var("version")},
+    FORWARD,
+    {**_IN_NETWORK, f.ETH_DST: Var("mac"), f.ETH_TYPE: Var("version")},
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
@@ -118,14 +122,14 @@ _ROUTED = Template(
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""
-_ADVERTISED = _asked({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
-_ADVERTISED_TO_GATEWAY = _asked(
+_ADVERTISED = _to_service_template({**_ADVERTISEMENT, f.ETH_DST: Var("mac")})
+_ADVERTISED_TO_GATEWAY = _to_service_template(
     {**_ADVERTISEMENT, f.ETH_DST: Var("gateway"), f.IPV6_DST: Var("address"), f.ND_TARGET: _LINK_LOCAL}
 )
 _ARP_REPLY = Template(
-    ARP_ND, PASSED_ON, {**_IN, **_ARP, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=NEXT
+    ARP_ND, FORWARD, {**_IN_NETWORK, **_ARP, f.ETH_DST: Var("mac")}, [load(MESH, SERVICE)], goto=NEXT
 )
-_HELD = Template(ARP_ND, HELD, {**_IN, f.ETH_DST: Var("mac")})
+_DROP_OTHER = Template(ARP_ND, DROP_OTHER, {**_IN_NETWORK, f.ETH_DST: Var("mac")})
 _DROP_AT_LINK = Template(OUTPUT, NOT_FORWARDED, {MESH: SERVICE, OUT_PORT: Var("port")})
 
 
@@ -139,23 +143,23 @@ def service_sources(service: SwitchService) -> Iterator[Flow]:
         yield template(mark, port=service.ofport)
 
 
-def to_service(service: SwitchService) -> Iterator[Flow]:
+def request_flows(service: SwitchService) -> Iterator[Flow]:
     """Yield the flows in table arp_nd that direct requests from endpoints to the DHCP and DNS service."""
     mark, variables = cookie(service.owner), {"network": service.tag, "mac": service.mac}
     for version in sorted({address.version for address in service.addresses}):
         for client in _CLIENTS[version]:
             yield client(mark, **variables)
     for address in service.addresses:
-        for template in (_AT_GATEWAY if address.routed else _OWN)[address.version]:
+        for template in (_DNS_TO_GATEWAY if address.routed else _TO_OWN_ADDRESS)[address.version]:
             yield template(mark, **variables, address=address.address)
-    yield from _link_local(service, mark)
+    yield from _link_local_flows(service, mark)
     yield _ARP_REPLY(mark, **variables)
-    yield _HELD(mark, **variables)
+    yield _DROP_OTHER(mark, **variables)
 
 
-def _link_local(service: SwitchService, mark: int) -> Iterator[Flow]:
+def _link_local_flows(service: SwitchService, mark: int) -> Iterator[Flow]:
     if any(address.version == 6 for address in service.addresses):
-        for template in _OWN[6]:
+        for template in _TO_OWN_ADDRESS[6]:
             yield template(mark, network=service.tag, mac=service.mac, address=service.link_local)
     solicited = [served.address for served in service.addresses if served.routed and served.version == 6]
     if solicited:
@@ -201,7 +205,7 @@ class Dhcp:
             not source.any_address for security in securities for source in security.sources
         )
         for service in switch.services:
-            yield Part(("requests", service.tag), (service,), to_service)
+            yield Part(("requests", service.tag), (service,), request_flows)
             yield Part(("sources", service.tag), (service,), service_sources)
             if checks_addresses:
                 yield Part(("renewals", service.tag), (switch.owner, service), renewal_flows)

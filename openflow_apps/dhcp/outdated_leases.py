@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from openflow_apps.port_security.refused_macs import note_refused_mac
+from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SwitchService
@@ -51,7 +51,7 @@ def _arp_reply(match: Match) -> Template:
         ARP_FOR_SERVER,
         {NETWORK: Var("network"), f.ETH_TYPE: f.ETH_TYPE_ARP, f.ARP_OP: f.ARP_REQUEST, **match},
         [
-            note_refused_mac(),
+            record_refused_mac(),
             move(f.ETH_SRC, f.ETH_DST),
             set_field(f.ETH_SRC, Var("mac")),
             set_field(f.ARP_OP, f.ARP_REPLY),

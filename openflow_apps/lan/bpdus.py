@@ -19,17 +19,17 @@ from vswitchctl.pipeline.tables import BPDUS
 BRIDGE_GROUP: Final = 0x0180C2000000
 """The destination MAC address of BPDUs (IEEE 802.1Q table 8-1)."""
 
-BPDU_SECONDS: Final = 60
+BPDU_TIMEOUT: Final = 60
 """The number of seconds for which a port stays recorded after its last BPDU.
 
 The value is thirty times the hello time of IEEE 802.1D.
 """
 
-MOST: Final = 256
+MAX_RECORDED_PORTS: Final = 256
 """The maximum number of ports for which a bridge records BPDUs."""
 
 
-def note_bpdu() -> Action:
+def record_bpdu() -> Action:
     """Return the action that records the ingress port of a BPDU.
 
     The template variable `learned` is the cookie of the learned flow.
@@ -37,8 +37,8 @@ def note_bpdu() -> Action:
     return learn(
         BPDUS,
         priority=0,
-        hard_timeout=BPDU_SECONDS,
+        hard_timeout=BPDU_TIMEOUT,
         cookie=Var("learned"),
-        limit=MOST,
+        limit=MAX_RECORDED_PORTS,
         specs=[copy_spec(IN_PORT, OUT_PORT)],
     )

@@ -38,50 +38,54 @@ from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import CT_FROM, LAN_FROM, LAN_TO, OUTPUT, QOS_FROM, Table
 
-CCM = 0x012320000030
+CCM_DESTINATION = 0x012320000030
 """The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
-HEARTBEAT, STRAY, ASKED, FOR_US, DEFAULT = 130, 120, 110, 100, 0
+HEARTBEAT, STRAY, ARP_OR_ND, TO_GATEWAY, DEFAULT = 130, 120, 110, 100, 0
 """The flow priorities in table lan_from.
 
 From highest to lowest, the flows match monitored heartbeats, other heartbeats, ARP and neighbour discovery,
 frames to the gateway's MAC addresses, and all other frames.
 """
 
-ANNOUNCED, ASKING, ANSWERING, SENT, PLAIN = 130, 120, 110, 100, 0
+ANNOUNCED, REQUEST, REPLY, FROM_GATEWAY, PLAIN = 130, 120, 110, 100, 0
 """The flow priorities in table lan_to.
 
-The first three are for the gateway's ARP and ND messages: announcements, requests and replies. `SENT` is for
-the gateway's other frames, and `PLAIN` is for frames from other senders.
+The first three are for the gateway's ARP and ND messages: announcements, requests and replies. `FROM_GATEWAY`
+is for the gateway's other frames, and `PLAIN` is for frames from other senders.
 """
 
 _IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
 _OUT: Match = {NETWORK: Var("network"), OUT_PORT: Var("port")}
-_SENT: Match = {**_OUT, f.ETH_SRC: Var("gateway")}
+_FROM_GATEWAY: Match = {**_OUT, f.ETH_SRC: Var("gateway")}
 _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_CODE: 0}
 _TO_GROUP = (f.GROUP_BIT, f.GROUP_BIT)
 
 
-def _after(port: SwitchPort) -> Table:
+def _next_table(port: SwitchPort) -> Table:
     return CT_FROM if port.limits is None else QOS_FROM
 
 
 _FROM = {
     after: Template(LAN_FROM, DEFAULT, {f.IN_PORT: Var("port")}, goto=after) for after in (CT_FROM, QOS_FROM)
 }
-_FOR_US = {
+_TO_LOCAL_GATEWAY = {
     after: Template(
-        LAN_FROM, FOR_US, {**_IN, f.ETH_DST: Var("mac")}, [set_field(f.ETH_DST, Var("gateway"))], goto=after
+        LAN_FROM,
+        TO_GATEWAY,
+        {**_IN, f.ETH_DST: Var("mac")},
+        [set_field(f.ETH_DST, Var("gateway"))],
+        goto=after,
     )
     for after in (CT_FROM, QOS_FROM)
 }
 # A physical switch floods frames for the gateway's shared MAC address after that address has aged out. Only
 # one host may route such a frame, so the standby hosts drop it.
-_FOR_ANOTHER = Template(LAN_FROM, FOR_US, {**_IN, f.ETH_DST: Var("gateway")})
-_ASKED = {
+_DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN, f.ETH_DST: Var("gateway")})
+_DROP_REQUEST = {
     4: Template(
         LAN_FROM,
-        ASKED,
+        ARP_OR_ND,
         {
             **_IN,
             f.ETH_DST: _TO_GROUP,
@@ -92,7 +96,7 @@ _ASKED = {
     ),
     6: Template(
         LAN_FROM,
-        ASKED,
+        ARP_OR_ND,
         {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
     ),
 }
@@ -100,13 +104,15 @@ _ASKED = {
 # announcement is an ARP request for the gateway's address, so it needs no separate flow.
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
-    ASKED,
+    ARP_OR_ND,
     {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ND_TARGET: Var("address")},
 )
-_CCM: Match = {f.ETH_TYPE: f.ETH_TYPE_CFM, f.ETH_DST: CCM}
-_HEARD = Template(LAN_FROM, HEARTBEAT, {**_IN, **_CCM}, [load(OUT_PORT, Var("watch"))], goto=OUTPUT)
+_CCM: Match = {f.ETH_TYPE: f.ETH_TYPE_CFM, f.ETH_DST: CCM_DESTINATION}
+_RECEIVE_HEARTBEAT = Template(
+    LAN_FROM, HEARTBEAT, {**_IN, **_CCM}, [load(OUT_PORT, Var("watch"))], goto=OUTPUT
+)
 _STRAY = Template(LAN_FROM, STRAY, {f.IN_PORT: Var("port"), **_CCM})
-_BEAT = Template(
+_SEND_HEARTBEAT = Template(
     LAN_FROM,
     HEARTBEAT,
     {f.IN_PORT: Var("port")},
@@ -115,11 +121,11 @@ _BEAT = Template(
 )
 
 
-def _leave(tagged: bool, /) -> list[Action]:
+def _output_actions(tagged: bool, /) -> list[Action]:
     return [push_vlan(), set_vlan(Var("vid")), output(Var("port"))] if tagged else [output(Var("port"))]
 
 
-def _sent(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
+def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
     """Return the templates that send a gateway's frame with this host's source MAC address.
 
     The key is true for tagged output. The flows change a clone, because a flood may still need the original
@@ -129,16 +135,16 @@ def _sent(priority: int, match: Match, *changes: Action) -> dict[bool, Template]
         tagged: Template(
             LAN_TO,
             priority,
-            {**_SENT, **match},
-            [clone(set_field(f.ETH_SRC, Var("mac")), *changes, *_leave(tagged))],
+            {**_FROM_GATEWAY, **match},
+            [clone(set_field(f.ETH_SRC, Var("mac")), *changes, *_output_actions(tagged))],
         )
         for tagged in (False, True)
     }
 
 
 _PLAIN = {
-    False: Template(LAN_TO, PLAIN, _OUT, _leave(False)),
-    True: Template(LAN_TO, PLAIN, _OUT, [*_leave(True), pop_vlan()]),
+    False: Template(LAN_TO, PLAIN, _OUT, _output_actions(False)),
+    True: Template(LAN_TO, PLAIN, _OUT, [*_output_actions(True), pop_vlan()]),
 }
 _ARP: Match = {f.ETH_TYPE: f.ETH_TYPE_ARP}
 _OWN_SHA = set_field(f.ARP_SHA, Var("mac"))
@@ -149,18 +155,19 @@ _ANNOUNCEMENT: dict[int, Match] = {
 }
 _REQUEST: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST}
 _SOLICITATION: Match = {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NS}
-_FRAMES = _sent(SENT, {})
-_ARPS = _sent(ANSWERING, _ARP, _OWN_SHA)
-_ADVERTISEMENTS = _sent(ANSWERING, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
-_GRATUITOUS = _sent(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
+_FRAMES = _output_templates(FROM_GATEWAY, {})
+_ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
+_ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
+_GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
 # Requests must not come from the gateway's IP address. An ARP request becomes an ARP probe (RFC 5227 section
 # 1.1), to which all systems reply. A neighbour solicitation gets a link-local source address.
-_PROBES = _sent(ASKING, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
-_LOCAL_SOLICITATIONS = _sent(
-    ASKING, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
+_PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
+_LOCAL_SOLICITATIONS = _output_templates(
+    REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
 )
-_UNANNOUNCED = {
-    version: Template(LAN_TO, ANNOUNCED, {**_SENT, **match}) for version, match in _ANNOUNCEMENT.items()
+_DROP_ANNOUNCEMENT = {
+    version: Template(LAN_TO, ANNOUNCED, {**_FROM_GATEWAY, **match})
+    for version, match in _ANNOUNCEMENT.items()
 }
 
 
@@ -173,7 +180,7 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
     """Yield the flows that connect the gateway of one network to one uplink."""
     mark = cookie(gateway.owner)
     uplink = {"port": gateway.ofport, "network": gateway.tag}
-    yield _FOR_US[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
+    yield _TO_LOCAL_GATEWAY[after](mark, **uplink, mac=gateway.mac, gateway=gateway.gateway)
     tagged, macs = gateway.vid is not None, {"gateway": gateway.gateway, "mac": gateway.mac}
     variables = {**uplink, **macs, **({} if gateway.vid is None else {"vid": VID_PRESENT | gateway.vid})}
     versions = {version for version, _ in gateway.addresses}
@@ -195,13 +202,13 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
         if version == 4:
             yield _GRATUITOUS[tagged](mark, **variables, address=address)
     if not gateway.answers:
-        yield _FOR_ANOTHER(mark, **uplink, gateway=gateway.gateway)
+        yield _DROP_ON_STANDBY(mark, **uplink, gateway=gateway.gateway)
         if 6 in versions:
-            yield _UNANNOUNCED[6](mark, **uplink, gateway=gateway.gateway)
+            yield _DROP_ANNOUNCEMENT[6](mark, **uplink, gateway=gateway.gateway)
     for version, address in (*(() if gateway.answers else shared_ips), *remote_ips):
-        yield _ASKED[version](mark, **uplink, address=address)
+        yield _DROP_REQUEST[version](mark, **uplink, address=address)
         if version == 4:
-            yield _UNANNOUNCED[4](mark, **uplink, gateway=gateway.gateway, address=address)
+            yield _DROP_ANNOUNCEMENT[4](mark, **uplink, gateway=gateway.gateway, address=address)
 
 
 def lan_flows(
@@ -211,7 +218,7 @@ def lan_flows(
 
     `ports` contains the uplinks to LANs that have a gateway, and the ports that send heartbeats.
     """
-    next_tables = {port.ofport: _after(port) for port in ports}
+    next_tables = {port.ofport: _next_table(port) for port in ports}
     heartbeat_ports = {watch.ofport for watch in watches}
     for port in ports:
         if port.ofport not in heartbeat_ports:
@@ -227,5 +234,5 @@ def lan_flows(
         yield from gateway_flows(gateway, next_tables[gateway.ofport])
     for watch in watches:
         mark = cookie(watch.owner)
-        yield _HEARD(mark, port=watch.uplink, network=watch.tag, watch=watch.ofport)
-        yield _BEAT(mark, port=watch.ofport, mac=watch.mac, uplink=watch.uplink)
+        yield _RECEIVE_HEARTBEAT(mark, port=watch.uplink, network=watch.tag, watch=watch.ofport)
+        yield _SEND_HEARTBEAT(mark, port=watch.ofport, mac=watch.mac, uplink=watch.uplink)

@@ -28,7 +28,7 @@ from openflow_apps.nat.fragments import fragment_flows
 from openflow_apps.nat.ftp_helpers import INBOUND, OUTBOUND, Direction, helper_templates, related_flows
 from openflow_apps.nat.outer_neighbours import outer_neighbour_flows, request_neighbour
 from openflow_apps.routing.app import ANSWER_ARP, ANSWER_NEXT_HOP_ARP, ANSWER_PING, SEND_TO_ROUTER
-from openflow_apps.routing.next_hop import noting_outer
+from openflow_apps.routing.next_hop import nat_address_learning_flow
 from vswitchctl.model.document.nat import (
     EXHAUSTED_RULE,
     FLOATING_RULE,
@@ -40,7 +40,7 @@ from vswitchctl.model.document.nat import (
     Range,
 )
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state.conntrack import NUMBERS
+from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS
 from vswitchctl.model.switch import ForwardNat, NatHop, NextHop, Switch, SwitchNat
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import (
@@ -82,14 +82,14 @@ INSIDE_SOURCE = 110
 NOT_ROUTED = 110
 """The priority in table l2_lookup that drops packets for a NAT next hop if they arrive from outside."""
 
-NOT_OPENING = (0, 2)
+WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
-OUTER, GATEWAYS = 132, 395
+OUTER, SHARED_WITH_GATEWAY = 132, 395
 """The priorities in table route for packets to a router's outside address.
 
-`OUTER` is below the table's validity checks. `GATEWAYS` applies if the address also belongs to the gateway,
-and overrides the flow that drops packets to the gateway.
+`OUTER` is below the table's validity checks. `SHARED_WITH_GATEWAY` applies if the address also belongs to the
+gateway, and overrides the flow that drops packets to the gateway.
 """
 
 NO_TRANSLATION = (0, 0xC0)
@@ -102,15 +102,15 @@ _ONE_ADDRESS = 0xFFFFFFFF
 _OF_ROUTER: Match = {ROUTER: Var("router"), **IPV4}
 
 
-def _lookup(sender: Match, /) -> Template:
+def _lookup_template(sender: Match, /) -> Template:
     match = {NETWORK: Var("network"), **sender, f.ETH_DST: Var("mac")}
     return Template(
         L2_LOOKUP, SINGLE, match, [load(OUT_PORT, Var("port")), load(ROUTER, Var("router"))], goto=NAT_OUT
     )
 
 
-_LOOKUP = _lookup({f.ETH_SRC: Var("gateway")})
-_LOOKUP_FROM_LAN = _lookup({})
+_LOOKUP = _lookup_template({f.ETH_SRC: Var("gateway")})
+_LOOKUP_FROM_LAN = _lookup_template({})
 # Drop packets from outside that would enter source NAT. Conntrack would treat their source as an inside
 # endpoint, and would deliver the replies to that endpoint.
 _FROM_OUTSIDE = Template(
@@ -123,15 +123,15 @@ _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_
 # flow (conn_not_found in lib/conntrack.c of Open vSwitch). The kernel datapath drops them earlier
 # (ovs_ct_commit in net/openvswitch/conntrack.c of Linux).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
-_OUT_ELSEWHERE = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
+_OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, because a packet from another host must leave through the uplink on which it arrived.
-_FROM_NOWHERE = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
-_ONWARD = {
+_CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
+_TO_NEXT_HOP = {
     after: Template(
         NAT_OUT_DONE,
         ANY,
         {NETWORK: Var("network"), f.ETH_DST: Var("mac")},
-        [set_field(f.ETH_SRC, Var("gateway")), set_field(f.ETH_DST, Var("onward")), _FROM_NOWHERE],
+        [set_field(f.ETH_SRC, Var("gateway")), set_field(f.ETH_DST, Var("onward")), _CLEAR_IN_PORT],
         goto=after,
     )
     for after in (NEXT_HOP, CT_TO)
@@ -155,7 +155,7 @@ def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     yield _FROM_OUTSIDE(mark, **variables)
 
 
-def _helpers(router: SwitchNat) -> tuple[Helper, ...]:
+def _available_helpers(router: SwitchNat) -> tuple[Helper, ...]:
     return tuple(helper for helper in HELPERS if router.missing_modules.isdisjoint(helper.modules))
 
 
@@ -177,7 +177,9 @@ def _address_templates(
     )
 
 
-def _fill(templates: Iterable[Template], mark: int, router: SwitchNat, **values: int) -> Iterator[Flow]:
+def _fill_templates(
+    templates: Iterable[Template], mark: int, router: SwitchNat, **values: int
+) -> Iterator[Flow]:
     """Yield a flow of each template, and pass each template only the values that it needs."""
     values |= {"router": router.router, "zone": router.zone}
     for template in templates:
@@ -190,25 +192,27 @@ def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
     RFC 4787 REQ-2 calls this behaviour paired pooling. Conntrack cannot select the address, because the
     userspace datapath of Open vSwitch 3.1 ignores the flag 'persistent' (nat_range_hash in lib/conntrack.c).
     """
-    templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _helpers(router))
+    templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _available_helpers(router))
     mark = cookie(router.owner, SOURCE_RULE)
     for share in range(pool.shares):
-        yield from _fill(templates, mark, router, before=share, after=pool.paired_address(share))
+        yield from _fill_templates(templates, mark, router, before=share, after=pool.paired_address(share))
 
 
-def _out(router: SwitchNat) -> Iterator[Flow]:
+def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
     number, zone = router.router, router.zone
-    floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, _helpers(router))
+    floating = _address_templates(OUTBOUND, SINGLE, _ONE_ADDRESS, _available_helpers(router))
     for floating_ip in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
         if router.answers or not floating_ip.pooled:
-            yield from _fill(floating, rule, router, before=floating_ip.inner, after=floating_ip.address)
+            yield from _fill_templates(
+                floating, rule, router, before=floating_ip.inner, after=floating_ip.address
+            )
     if router.answers:
-        yield from _replies(router)
+        yield from _forward_reply_flows(router)
     if not router.answers:
         # The cookie names no NAT rule, because the active gateway host counts these packets.
-        yield _OUT_ELSEWHERE(cookie(router.owner), router=number)
+        yield _OUT_TO_ACTIVE_HOST(cookie(router.owner), router=number)
     elif router.pool is None:
         yield _OUT_KNOWN(mark, router=number, zone=zone)
     else:
@@ -218,52 +222,57 @@ def _out(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner)
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
-        match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _prefix(address, length)}
-        mac = _other_host(router, address, length)
+        match: Match = {NETWORK: router.tag, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
+        mac = _translating_host_mac(router, address, length)
         if mac:
-            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), _FROM_NOWHERE]
+            onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), _CLEAR_IN_PORT]
             yield flow(NAT_OUT_DONE, TO_OUTER, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(NAT_OUT_DONE, TO_OUTER, match, [load(ROUTER, router.outer)], ROUTE, cookie=mark)
     for hop in router.hops:
         next_table = NEXT_HOP if hop.asked else CT_TO
-        yield _ONWARD[next_table](
+        yield _TO_NEXT_HOP[next_table](
             mark, network=router.tag, mac=hop.mac, onward=hop.onward, gateway=router.gateway
         )
 
 
-def _in(router: SwitchNat) -> Iterator[Flow]:
+def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
     mark = cookie(router.owner, SOURCE_RULE)
     for address, length in router.prefixes:
-        match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _prefix(address, length)}
+        match: Match = {ROUTER: router.outer, **IPV4, f.IPV4_DST: _address_and_mask(address, length)}
         shared = length == 32 and address not in router.single
-        priority, mac = GATEWAYS if shared else OUTER, _other_host(router, address, length)
+        priority, mac = (
+            SHARED_WITH_GATEWAY if shared else OUTER,
+            _translating_host_mac(router, address, length),
+        )
         # Another host translates this address, but the sender still uses this host's MAC address.
         if mac and router.hops:
-            to_uplink = load(OUT_PORT, router.hops[0].ofport), _FROM_NOWHERE
+            to_uplink = load(OUT_PORT, router.hops[0].ofport), _CLEAR_IN_PORT
             onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *to_uplink]
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
     # A hairpin packet has an outer source address here, because nat_out has already translated it.
     for address, length in router.inside:
-        match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _prefix(address, length)}
+        match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
-    floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, _helpers(router))
+    floating = _address_templates(INBOUND, SINGLE, _ONE_ADDRESS, _available_helpers(router))
     for floating_ip in router.floating:
         rule = cookie(router.owner, FLOATING_RULE + floating_ip.number)
-        yield from _fill(floating, rule, router, before=floating_ip.address, after=floating_ip.inner)
+        yield from _fill_templates(
+            floating, rule, router, before=floating_ip.address, after=floating_ip.inner
+        )
     # Drop packets for a floating IP that has no VM, so that known connections cannot reach its former VM.
     for address, number in router.unassigned:
         match = {ROUTER: router.router, **IPV4, f.IPV4_DST: address}
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
     for forward in router.forwards:
-        yield from _forward(router, forward)
+        yield from _port_forward_flows(router, forward)
     yield _IN_KNOWN(mark, router=router.router, zone=router.zone)
     yield _IN_FAILED(mark, router=router.router)
 
 
-def _replies(router: SwitchNat) -> Iterator[Flow]:
+def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
     """Yield the flows that translate replies from port forward targets after conntrack lost a connection.
 
     Conntrack picks up the TCP connection in mid-stream, as if the target had opened it. The flows restore the
@@ -285,7 +294,7 @@ def _replies(router: SwitchNat) -> Iterator[Flow]:
                 f.IPV4_SRC: address,
                 f.IP_PROTO: forward.protocol,
                 source: inner,
-                f.TCP_FLAGS: NOT_OPENING,
+                f.TCP_FLAGS: WITHOUT_SYN,
             }
             outer = nat("src", 4, forward.address, value if port and mask == 0xFFFF else None)
             yield Template(NAT_OUT, REPLIES, match, translate(outer, NAT_OUT_DONE))(
@@ -293,7 +302,7 @@ def _replies(router: SwitchNat) -> Iterator[Flow]:
             )
 
 
-def _other_host(router: SwitchNat, address: int, length: int = 32) -> int:
+def _translating_host_mac(router: SwitchNat, address: int, length: int = 32) -> int:
     """Return the LAN MAC address of the host that translates an outside prefix, or 0 for this host."""
     host_macs = (
         floating_ip.elsewhere
@@ -303,18 +312,18 @@ def _other_host(router: SwitchNat, address: int, length: int = 32) -> int:
     return next(host_macs, 0 if router.answers else router.host)
 
 
-def _prefix(address: int, length: int) -> tuple[int, int]:
+def _address_and_mask(address: int, length: int) -> tuple[int, int]:
     return address, (1 << 32) - (1 << 32 - length)
 
 
-def _forward(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
+def _port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
     """Yield the flows of a port forward for packets that are not fragments."""
     mark = cookie(router.owner, FORWARD_RULE + forward.number)
     source, destination = PORT_FIELDS[forward.protocol]
     helpers = [
         helper
-        for helper in _helpers(router)
-        if NUMBERS[helper.protocol] == forward.protocol
+        for helper in _available_helpers(router)
+        if IP_PROTOCOL_NUMBERS[helper.protocol] == forward.protocol
         and any(helper.port & mask == value for value, mask in forward.ports)
     ]
     for clients, translation, port in client_shares(forward, source):
@@ -327,10 +336,10 @@ def _forward(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow]:
         # NAT (get_alg_ctl_type in lib/conntrack.c of Open vSwitch).
         usable = [helper for helper in helpers if port in (0, helper.port)]
         templates += helper_templates(INBOUND, SINGLE, match, translation, usable)
-        yield from _fill(templates, mark, router)
+        yield from _fill_templates(templates, mark, router)
 
 
-def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
+def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterator[Flow]:
     """Yield the flows that reply to ARP requests and pings for a router's outside addresses.
 
     The flows also learn a next hop's MAC address from its ARP requests.
@@ -340,14 +349,14 @@ def _outer_addresses(router: SwitchNat, next_hops: Sequence[NextHop]) -> Iterato
     # Do not reply to a ping for a floating IP that has no VM. A reply would suggest that the VM exists.
     unassigned = dict(router.unassigned)
     for address in router.single:
-        if _other_host(router, address):
+        if _translating_host_mac(router, address):
             continue
         if address not in floating and address not in unassigned:
             yield ANSWER_PING[4](mark, router=router.outer, address=address)
         yield ANSWER_ARP(mark, network=router.tag, gateway=address, gateway_mac=router.gateway)
         for hop in next_hops:
             if hop.tag == router.tag and hop.version == 4:
-                yield noting_outer(hop, ANSWER_NEXT_HOP_ARP, address, mark)
+                yield nat_address_learning_flow(hop, ANSWER_NEXT_HOP_ARP, address, mark)
 
 
 @dataclass(frozen=True)
@@ -377,9 +386,9 @@ class Nat:
         for router in switch.nats:
             for hop in router.hops:
                 yield from _lookup_flows(router, hop)
-            yield from _outer_addresses(router, switch.next_hops)
-            yield from _out(router)
-            yield from _in(router)
+            yield from _outer_address_flows(router, switch.next_hops)
+            yield from _outbound_flows(router)
+            yield from _inbound_flows(router)
             yield from fragment_flows(router)
         # Standby hosts send packets to a MAC address that only the active host has in the outer network.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from openflow_apps.nat.conntrack_actions import IPV4, PORT_FIELDS, translate
 from vswitchctl.model.document.nat import HELPER_MARK_BIT, Helper
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state.conntrack import NUMBERS
+from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct, ct_clear, load, translate_as_before
 from vswitchctl.pipeline.encode import Match, Template, flow
@@ -57,7 +57,7 @@ def helper_templates(
     """Yield the templates that add helpers to the NAT rule with this priority, match and translation."""
     look_up = translate(translate_as_before(), direction.done, commit=False)
     for helper in helpers:
-        protocol = NUMBERS[helper.protocol]
+        protocol = IP_PROTOCOL_NUMBERS[helper.protocol]
         control: Match = {**match, f.IP_PROTO: protocol, PORT_FIELDS[protocol][1]: helper.port}
         yield Template(direction.table, priority + 1, control, look_up)
         commit = ct(

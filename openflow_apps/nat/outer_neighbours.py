@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
-from openflow_apps.icmp_arp_tcp_replies import who_has
-from openflow_apps.routing.next_hop import LATELY, LONG_AGO, UNKNOWN, learn_mac
+from openflow_apps.icmp_arp_tcp_replies import build_address_request
+from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, learn_mac
 from openflow_apps.switching.arp_nd import BROADCAST
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
@@ -98,8 +98,8 @@ def outer_neighbour_flows(switch: Switch) -> Iterator[Flow]:
     translating = [nat for nat in switch.nats if nat.hops]
     if translating:
         mark = cookie(switch.owner)
-        yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: LATELY}, (), CT_TO, cookie=mark)
-        for state in (LONG_AGO, UNKNOWN):
+        yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: REACHABLE}, (), CT_TO, cookie=mark)
+        for state in (STALE, UNKNOWN):
             yield flow(OUTER_KNOWN, KNOWN, {NEXT_HOP_MAC: state}, _REQUEST, CT_TO, cookie=mark)
     for number in dict.fromkeys(nat.outer for nat in switch.nats):
         outer = routers[number]
@@ -194,5 +194,5 @@ def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:
     """Broadcast an ARP request for the packet's destination in the outer network."""
     gateway, neighbour = packet.register(_GATEWAY_ADDRESS), packet.register(_NEIGHBOUR_ADDRESS)
     if neighbour != gateway and len(packet.data) >= ETHERNET:
-        frame = who_has(packet.data[6:12], gateway.to_bytes(4), neighbour.to_bytes(4))
+        frame = build_address_request(packet.data[6:12], gateway.to_bytes(4), neighbour.to_bytes(4))
         yield continue_in(FLOOD, frame, {NETWORK: packet.register(NETWORK)})

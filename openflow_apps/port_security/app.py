@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 
-from openflow_apps.lan.bpdus import BRIDGE_GROUP, note_bpdu
-from openflow_apps.port_security.refused_macs import note_refused_mac
+from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
+from openflow_apps.port_security.refused_macs import record_refused_mac
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import PortSecurity, Prefix, Switch, SwitchPort
@@ -62,7 +62,7 @@ DHCP_SERVER, DHCP_CLIENT = 67, 68
 DHCPV6_CLIENT, DHCPV6_SERVER = 546, 547
 """The UDP ports of DHCPv6 clients and servers (RFC 8415 section 7.2)."""
 
-EXEMPT, GUARDED, CHECKED, RESERVED, CHOSEN, REFUSED, BPDU = 130, 120, 110, 108, 107, 105, 104
+EXEMPT, GUARDED, CHECKED, RESERVED, SELF_ASSIGNED, REFUSED, BPDU = 130, 120, 110, 108, 107, 105, 104
 KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
 """The flow priorities of port security.
 
@@ -80,7 +80,7 @@ Table source_address uses the last four priorities for allowed addresses, endpoi
 spoofed addresses and non-IP frames.
 """
 
-FROM_TAKEN, FROM_CHOSEN = 70, 60
+FROM_RESERVED, FROM_SELF_ASSIGNED = 70, 60
 """The priorities in table source_address for reserved and for self-assigned link-local addresses."""
 
 _ARP: Match = {ETH_TYPE: ETH_TYPE_ARP}
@@ -114,8 +114,8 @@ _REFUSED = [
 ]
 # These flows drop a frame and record its source MAC address and port. `duplicate_macs.py` uses the records to
 # find duplicates of declared MAC addresses.
-_NOTED = [
-    Template(PORT_SECURITY, priority, match, [note_refused_mac()])
+_DROP_AND_RECORD = [
+    Template(PORT_SECURITY, priority, match, [record_refused_mac()])
     for priority, match in ((REFUSED, _ARP), (DEFAULT, {}))
 ]
 _SPOOFED = [
@@ -136,7 +136,7 @@ _NOT_IP = Template(SOURCE_ADDRESS, DEFAULT, {}, goto=NEXT)
 LINK_LOCAL: Prefix = (0xFE80 << 112, 64)
 """The IPv6 link-local prefix fe80::/64 (RFC 4291 section 2.5.6)."""
 _MASK = (1 << 128) - (1 << 64)
-TAKEN = (
+RESERVED_LINK_LOCAL = (
     (LINK_LOCAL[0], _MASK | (1 << 64) - (1 << 32)),
     (LINK_LOCAL[0] | 0xFFFE << 24, _MASK | 0xFFFF << 24),
 )
@@ -153,8 +153,11 @@ _SHARED_ADDRESSES = (
     *_SPOOFED,
     *_NO_ADDRESS,
     _NOT_IP,
-    *(Template(PORT_SECURITY, RESERVED, {**_NA, ND_TARGET: taken}) for taken in TAKEN),
-    *(Template(SOURCE_ADDRESS, FROM_TAKEN, {ETH_TYPE: ETH_TYPE_IPV6, IPV6_SRC: taken}) for taken in TAKEN),
+    *(Template(PORT_SECURITY, RESERVED, {**_NA, ND_TARGET: taken}) for taken in RESERVED_LINK_LOCAL),
+    *(
+        Template(SOURCE_ADDRESS, FROM_RESERVED, {ETH_TYPE: ETH_TYPE_IPV6, IPV6_SRC: taken})
+        for taken in RESERVED_LINK_LOCAL
+    ),
 )
 
 PROBE: Prefix = (0, 32)
@@ -171,17 +174,17 @@ the option (RFC 4861 section 4.4).
 Address = int | Var
 
 
-def _leading(field: Field, address: Address, length: int) -> Match:
+def _match_prefix(field: Field, address: Address, length: int) -> Match:
     """Match the first `length` bits of an address."""
     return {field: (address, field.full >> field.bits - length << field.bits - length)} if length else {}
 
 
-def _arp(address: Address, length: int) -> Template:
-    match: Match = {**_SENDER, **_ARP, ARP_SHA: Var("mac"), **_leading(ARP_SPA, address, length)}
+def _allow_arp(address: Address, length: int) -> Template:
+    match: Match = {**_SENDER, **_ARP, ARP_SHA: Var("mac"), **_match_prefix(ARP_SPA, address, length)}
     return Template(PORT_SECURITY, CHECKED, match, goto=NEXT)
 
 
-def _neighbours(message: Match, option: Field, after: Table, priority: int = CHECKED) -> list[Template]:
+def _allow_nd(message: Match, option: Field, after: Table, priority: int = CHECKED) -> list[Template]:
     """Return the templates that allow a neighbour discovery message with a valid link-layer address.
 
     `option` is the field that contains the link-layer address.
@@ -192,39 +195,41 @@ def _neighbours(message: Match, option: Field, after: Table, priority: int = CHE
     ]
 
 
-def _from(field: Field, address: Address, length: int, priority: int = KNOWN) -> Template:
+def _allow_source(field: Field, address: Address, length: int, priority: int = KNOWN) -> Template:
     """Return the template that allows IP packets whose source address is in the given prefix."""
     ethertype = ETH_TYPE_IPV4 if field is IPV4_SRC else ETH_TYPE_IPV6
-    match: Match = {**_SENDER, ETH_TYPE: ethertype, **_leading(field, address, length)}
+    match: Match = {**_SENDER, ETH_TYPE: ethertype, **_match_prefix(field, address, length)}
     return Template(SOURCE_ADDRESS, priority, match, goto=NEXT)
 
 
-def _ipv4(address: Address, length: int) -> list[Template]:
+def _allow_ipv4(address: Address, length: int) -> list[Template]:
     """Return the templates that allow ARP and IPv4 packets from a prefix."""
-    return [_arp(address, length), _from(IPV4_SRC, address, length)]
+    return [_allow_arp(address, length), _allow_source(IPV4_SRC, address, length)]
 
 
-def _ipv6(address: Address, length: int, priority: int = CHECKED, source: int = KNOWN) -> list[Template]:
+def _allow_ipv6(
+    address: Address, length: int, priority: int = CHECKED, source: int = KNOWN
+) -> list[Template]:
     """Return the templates that allow neighbour advertisements for an IPv6 prefix and packets from it.
 
     `priority` is the priority for the advertisements, and `source` is the priority for the packets.
     """
-    advertised: Match = {**_NA, **_leading(ND_TARGET, address, length)}
+    advertised: Match = {**_NA, **_match_prefix(ND_TARGET, address, length)}
     return [
-        *_neighbours(advertised, ND_TLL, SOURCE_ADDRESS, priority),
-        _from(IPV6_SRC, address, length, source),
+        *_allow_nd(advertised, ND_TLL, SOURCE_ADDRESS, priority),
+        _allow_source(IPV6_SRC, address, length, source),
     ]
 
 
-SHAPES_KEPT = 1024
+MAX_CACHED_TEMPLATES = 1024
 """The maximum number of cached template sets.
 
 Most endpoints have one address of each IP version, and therefore share a template set.
 """
 
 
-@lru_cache(maxsize=SHAPES_KEPT)
-def _of_source(
+@lru_cache(maxsize=MAX_CACHED_TEMPLATES)
+def _source_templates(
     by_address: bool,
     dhcp_server: bool,
     router: bool,
@@ -243,16 +248,24 @@ def _of_source(
     exempt = (*(_DHCP if dhcp_server else ()), *(_ROUTER if router else ()))
     return TemplateSet(
         Template(PORT_SECURITY, KNOWN, _SENDER, goto=next_table),
-        *_neighbours(_NS, ND_SLL, next_table),
-        *([] if by_address else [_arp(0, 0), *_neighbours(_NA, ND_TLL, next_table)]),
+        *_allow_nd(_NS, ND_SLL, next_table),
+        *([] if by_address else [_allow_arp(0, 0), *_allow_nd(_NA, ND_TLL, next_table)]),
         *(
             Template(PORT_SECURITY, EXEMPT + offset, {**_SENDER, **match}, goto=next_table)
             for match, offset in exempt
         ),
-        *([_arp(*PROBE)] if probes else []),
-        *(_ipv6(*LINK_LOCAL, CHOSEN, FROM_CHOSEN) if chooses else []),
-        *(template for index, length in enumerate(ipv4) for template in _ipv4(Var(f"ipv4 {index}"), length)),
-        *(template for index, length in enumerate(ipv6) for template in _ipv6(Var(f"ipv6 {index}"), length)),
+        *([_allow_arp(*PROBE)] if probes else []),
+        *(_allow_ipv6(*LINK_LOCAL, SELF_ASSIGNED, FROM_SELF_ASSIGNED) if chooses else []),
+        *(
+            template
+            for index, length in enumerate(ipv4)
+            for template in _allow_ipv4(Var(f"ipv4 {index}"), length)
+        ),
+        *(
+            template
+            for index, length in enumerate(ipv6)
+            for template in _allow_ipv6(Var(f"ipv6 {index}"), length)
+        ),
     )
 
 
@@ -277,18 +290,21 @@ An advertisement comes from the virtual MAC address and the router's own IP addr
 """
 
 
-_SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [note_bpdu()])
+_SPANNING_TREE = Template(PORT_SECURITY, BPDU, {ETH_DST: BRIDGE_GROUP}, [record_bpdu()])
 
 
-def _shared(owner: Owner, by_address: bool) -> Iterator[Flow]:
+def _shared_flows(owner: Owner, by_address: bool) -> Iterator[Flow]:
     mark = cookie(owner)
     yield from (template(mark) for template in _SHARED)
-    yield from (template(mark, learned=cookie(owner, LEARNED_RULE)) for template in (_SPANNING_TREE, *_NOTED))
+    yield from (
+        template(mark, learned=cookie(owner, LEARNED_RULE))
+        for template in (_SPANNING_TREE, *_DROP_AND_RECORD)
+    )
     if by_address:
         yield from (template(mark) for template in _SHARED_ADDRESSES)
 
 
-def _port(port: int, security: PortSecurity) -> Iterator[Entry]:
+def _port_flows(port: int, security: PortSecurity) -> Iterator[Entry]:
     mark = cookie(security.owner)
     for source in security.sources:
         probes = (0, 0) not in source.ipv4 and PROBE not in source.ipv4
@@ -296,13 +312,13 @@ def _port(port: int, security: PortSecurity) -> Iterator[Entry]:
         lengths = [tuple([length for _, length in prefixes]) for prefixes in (source.ipv4, source.ipv6)]
         allowed = not source.any_address, security.dhcp_server, security.router, probes, any_link_local
         addresses = [address for address, length in (*source.ipv4, *source.ipv6) if length]
-        yield from _of_source(*allowed, *lengths).of(mark, port, source.mac, *addresses)
+        yield from _source_templates(*allowed, *lengths).of(mark, port, source.mac, *addresses)
         for version, address in source.routers:
             yield _VRRP[version](mark, port=port, mac=source.mac, address=address)
 
 
 def _port_part(port: SwitchPort) -> Part:
-    return Part(port.ofport, (port.ofport, port.security), _port)
+    return Part(port.ofport, (port.ofport, port.security), _port_flows)
 
 
 @dataclass(frozen=True)
@@ -323,7 +339,7 @@ class PortSecurityApp:
         if checked:
             securities = (port.security for port in checked if port.security is not None)
             by_address = any(not source.any_address for security in securities for source in security.sources)
-            yield Part("shared", (switch.owner, by_address), _shared)
+            yield Part("shared", (switch.owner, by_address), _shared_flows)
         yield Parts(checked, _port_part)
 
 

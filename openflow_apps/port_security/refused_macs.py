@@ -11,11 +11,11 @@ from vswitchctl.pipeline.fields import ETH_SRC, IN_PORT
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import REFUSED_MACS
 
-REFUSED_SECONDS, REFUSED_MOST = 300, 256
+REFUSED_MAC_TIMEOUT, MAX_REFUSED_MACS = 300, 256
 """A bridge keeps a refused MAC for this many seconds, and keeps at most this many refused MACs."""
 
 
-def note_refused_mac() -> Action:
+def record_refused_mac() -> Action:
     """Return the action that records the source MAC address and the ingress port of a dropped frame.
 
     The template variable `learned` is the cookie of the learned flow.
@@ -23,8 +23,8 @@ def note_refused_mac() -> Action:
     return learn(
         REFUSED_MACS,
         priority=0,
-        hard_timeout=REFUSED_SECONDS,
+        hard_timeout=REFUSED_MAC_TIMEOUT,
         cookie=Var("learned"),
-        limit=REFUSED_MOST,
+        limit=MAX_REFUSED_MACS,
         specs=[copy_spec(NETWORK, NETWORK), copy_spec(ETH_SRC, ETH_SRC), load_spec(IN_PORT, OUT_PORT)],
     )

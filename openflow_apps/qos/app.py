@@ -43,7 +43,7 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-BACK, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
+FLOOD_TO_SENDER, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
 """The flow priorities in the QoS tables.
 
 In this order, they are for flooded copies to the ingress port, packets that get a DSCP value, rate-limited
@@ -59,28 +59,30 @@ A slot number is part of the meter ID, so it must not change.
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
 # Flooding also creates a copy for the ingress port. That copy is never sent, so the meter must not count it.
-_TO_BACK = Template(QOS_TO, BACK, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
+_DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
 @cache
-def _step(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
+def _limit_template(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
     """Return the template that applies an optional meter and queue to all packets of a port."""
     match: Match = {(IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT): Var("port")}
-    return Template(table, LIMITED, match, _queue(queued), goto, meter=Var("meter") if metered else None)
+    return Template(
+        table, LIMITED, match, _queue_actions(queued), goto, meter=Var("meter") if metered else None
+    )
 
 
 @cache
-def _mark(ethertype: int, goto: Table, metered: bool, queued: bool) -> Template:
+def _dscp_template(ethertype: int, goto: Table, metered: bool, queued: bool) -> Template:
     match: Match = {IN_PORT: Var("port"), ETH_TYPE: ethertype}
-    mark = [set_field(IP_DSCP, Var("dscp")), *_queue(queued)]
+    mark = [set_field(IP_DSCP, Var("dscp")), *_queue_actions(queued)]
     return Template(QOS_FROM, MARKED, match, mark, goto, meter=Var("meter") if metered else None)
 
 
-def _queue(queued: bool) -> list[Action]:
+def _queue_actions(queued: bool) -> list[Action]:
     return [set_queue(Var("queue"))] if queued else []
 
 
-def _meters(limits: PortLimits) -> Iterator[Meter]:
+def _port_meters(limits: PortLimits) -> Iterator[Meter]:
     by_slot = (
         (RATE_FROM, limits.rate_from),
         (PACKETS_FROM, limits.packets_from),
@@ -94,7 +96,7 @@ def _meters(limits: PortLimits) -> Iterator[Meter]:
     yield from storm_control.port_meters(limits)
 
 
-class _Port:
+class _PortFlowBuilder:
     """Builds the QoS flows of one port."""
 
     def __init__(self, port: SwitchPort, limits: PortLimits) -> None:
@@ -111,33 +113,33 @@ class _Port:
         """Yield the flows that limit the port's outbound traffic and pass it to storm control."""
         limits = self._limits
         after_limits = STORM if limits.limits_groups else NEXT
-        first_slot, second_slot = _both(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
+        first_slot, second_slot = _used_slots(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
         next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
         metered, queued = first_slot is not None, limits.queue > 0
         queue = {"queue": limits.queue} if queued else {}
         if metered or queued or limits.limits_groups:
-            yield self._metered(_step(QOS_FROM, next_table, metered, queued), first_slot, **queue)
+            yield self._metered(_limit_template(QOS_FROM, next_table, metered, queued), first_slot, **queue)
         if limits.dscp is not None:
             for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6):
-                template = _mark(ethertype, next_table, metered, queued)
+                template = _dscp_template(ethertype, next_table, metered, queued)
                 yield self._metered(template, first_slot, dscp=limits.dscp, **queue)
         if second_slot is not None:
-            yield self._metered(_step(QOS_FROM_PACKETS, after_limits, True), second_slot)
+            yield self._metered(_limit_template(QOS_FROM_PACKETS, after_limits, True), second_slot)
 
     def receiving(self) -> Iterator[Flow]:
         """Yield the flows that limit the port's inbound traffic."""
         limits = self._limits
-        first_slot, second_slot = _both(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
+        first_slot, second_slot = _used_slots(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
         if first_slot is not None:
-            yield _TO_BACK(self._cookie, port=self._port)
+            yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
             yield self._metered(
-                _step(QOS_TO, NEXT if second_slot is None else QOS_TO_PACKETS, True), first_slot
+                _limit_template(QOS_TO, NEXT if second_slot is None else QOS_TO_PACKETS, True), first_slot
             )
         if second_slot is not None:
-            yield self._metered(_step(QOS_TO_PACKETS, NEXT, True), second_slot)
+            yield self._metered(_limit_template(QOS_TO_PACKETS, NEXT, True), second_slot)
 
 
-def _both(
+def _used_slots(
     rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
 ) -> tuple[int | None, int | None]:
     """Return the meter slots of the limits that are set, padded with None to two values."""
@@ -165,7 +167,7 @@ class Qos:
         limited = [(port, port.limits) for port in switch.ports if port.limits is not None]
         yield from storm_control.default_flows(mark, [limits for _, limits in limited])
         for port, limits in limited:
-            limited_port = _Port(port, limits)
+            limited_port = _PortFlowBuilder(port, limits)
             yield from limited_port.sending()
             yield from storm_control.port_flows(port.ofport, limits)
             yield from limited_port.receiving()
@@ -175,7 +177,7 @@ class Qos:
         """Yield the meters that the QoS flows of one bridge use."""
         for port in switch.ports:
             if port.limits is not None:
-                yield from _meters(port.limits)
+                yield from _port_meters(port.limits)
         yield from packet_in_shares.share_meters(switch)
 
 

@@ -28,20 +28,20 @@ Broadcast has its own limit but also matches the multicast flow, so it uses the 
 
 BROADCAST = 0xFFFFFFFFFFFF
 
-TO_ALL, TO_GROUPS, TO_UNKNOWN = 4, 5, 6
+BROADCAST_SLOT, MULTICAST_SLOT, UNKNOWN_UNICAST_SLOT = 4, 5, 6
 """The slot numbers of a port's storm control meters, which follow the slot numbers in `app.py`.
 
 A slot number is part of the meter ID, so it must not change.
 """
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
-_NOWHERE: Match = {IN_PORT: Var("port"), OUT_PORT: 0}
-_UNKNOWN = Template(UNKNOWN_STORM, LIMITED, _NOWHERE, [resubmit(FLOOD)], meter=Var("meter"))
-_UNKNOWN_FOUND = Template(UNKNOWN_STORM, DEFAULT, {}, goto=NEXT)
+_NO_OUTPUT_PORT: Match = {IN_PORT: Var("port"), OUT_PORT: 0}
+_UNKNOWN = Template(UNKNOWN_STORM, LIMITED, _NO_OUTPUT_PORT, [resubmit(FLOOD)], meter=Var("meter"))
+_UNKNOWN_STORM_DEFAULT = Template(UNKNOWN_STORM, DEFAULT, {}, goto=NEXT)
 
 
 @cache
-def _group(broadcast: bool, metered: bool) -> Template:
+def _storm_template(broadcast: bool, metered: bool) -> Template:
     address = BROADCAST if broadcast else (GROUP_BIT, GROUP_BIT)
     match: Match = {IN_PORT: Var("port"), ETH_DST: address}
     meter = Var("meter") if metered else None
@@ -54,7 +54,7 @@ def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
     if any(limits.limits_groups for limits in limited):
         yield _STORM_DEFAULT(mark)
     if any(limits.unknown_unicast is not None for limits in limited):
-        yield _UNKNOWN_FOUND(mark)
+        yield _UNKNOWN_STORM_DEFAULT(mark)
 
 
 def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
@@ -62,20 +62,20 @@ def port_flows(port: int, limits: PortLimits) -> Iterator[Flow]:
     mark = cookie(limits.owner)
     if limits.limits_groups:
         metered = limits.broadcast is not None
-        meter = {"meter": meter_id(limits.number, TO_ALL)} if metered else {}
-        yield _group(True, metered)(mark, port=port, **meter)
+        meter = {"meter": meter_id(limits.number, BROADCAST_SLOT)} if metered else {}
+        yield _storm_template(True, metered)(mark, port=port, **meter)
     if limits.multicast is not None:
-        yield _group(False, True)(mark, port=port, meter=meter_id(limits.number, TO_GROUPS))
+        yield _storm_template(False, True)(mark, port=port, meter=meter_id(limits.number, MULTICAST_SLOT))
     if limits.unknown_unicast is not None:
-        yield _UNKNOWN(mark, port=port, meter=meter_id(limits.number, TO_UNKNOWN))
+        yield _UNKNOWN(mark, port=port, meter=meter_id(limits.number, UNKNOWN_UNICAST_SLOT))
 
 
 def port_meters(limits: PortLimits) -> Iterator[Meter]:
     """Yield the storm control meters of one port."""
     by_slot = (
-        (TO_ALL, limits.broadcast),
-        (TO_GROUPS, limits.multicast),
-        (TO_UNKNOWN, limits.unknown_unicast),
+        (BROADCAST_SLOT, limits.broadcast),
+        (MULTICAST_SLOT, limits.multicast),
+        (UNKNOWN_UNICAST_SLOT, limits.unknown_unicast),
     )
     for slot, limit in by_slot:
         if limit is not None:

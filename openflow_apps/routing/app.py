@@ -14,11 +14,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 
-from openflow_apps.acl.gateway_ping import forgetting
+from openflow_apps.acl.gateway_ping import clear_connection_state
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
 from openflow_apps.routing import next_hop
-from openflow_apps.routing.floating import floating_flows, floating_known, to_floating
-from openflow_apps.routing.next_hop import address_words, noting, noting_questions
+from openflow_apps.routing.floating import floating_flows, floating_known_flows, load_virtual_ip
+from openflow_apps.routing.next_hop import address_words, learn_and_reply_template, learning_flows
 from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
 from vswitchctl.model.flow import Flow
@@ -57,20 +57,20 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-FOR_US, OTHER, DEFAULT = 100, 90, 0
+KNOWN_ADDRESS, TO_GATEWAY_MAC, DEFAULT = 100, 90, 0
 """The flow priorities in tables gateway and neighbour.
 
 From highest to lowest, the flows match known IP addresses, other frames to a gateway's MAC address, and all
 remaining frames.
 """
 
-ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, EXPIRED, PREFIX, NO_WAY = 400, 390, 380, 379, 370, 100, 50
+ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, EXPIRED, PREFIX, UNROUTABLE = 400, 390, 380, 379, 370, 100, 50
 """The flow priorities in table route.
 
 A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longest prefix wins.
 """
 
-LARGE = 400
+OVERSIZED = 400
 """The priority of oversized packets in table mtu. Routes have the same priorities as in table route."""
 
 TTL = 64
@@ -97,10 +97,10 @@ _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_
 
 # Open vSwitch never outputs a packet to its ingress port. Setting in_port to 0 lets the packet leave through
 # any port.
-_FROM_NOWHERE = load(_INGRESS, 0)
-_BACK = [move(f.IN_PORT, OUT_PORT), _FROM_NOWHERE]
+_CLEAR_IN_PORT = load(_INGRESS, 0)
+_RETURN_TO_SENDER = [move(f.IN_PORT, OUT_PORT), _CLEAR_IN_PORT]
 
-_ARP_ANSWER = [
+_ARP_REPLY = [
     move(f.ETH_SRC, f.ETH_DST),
     set_field(f.ETH_SRC, Var("gateway_mac")),
     set_field(f.ARP_OP, f.ARP_REPLY),
@@ -108,16 +108,16 @@ _ARP_ANSWER = [
     set_field(f.ARP_SHA, Var("gateway_mac")),
     move(f.ARP_SPA, f.ARP_TPA),
     set_field(f.ARP_SPA, Var("gateway")),
-    *_BACK,
+    *_RETURN_TO_SENDER,
 ]
-_ARP_QUESTION: Match = {
+_ARP_REQUEST: Match = {
     NETWORK: Var("network"),
     f.ETH_TYPE: f.ETH_TYPE_ARP,
     f.ARP_OP: f.ARP_REQUEST,
     f.ARP_TPA: Var("gateway"),
 }
-ANSWER_ARP = Template(GATEWAY, FOR_US, _ARP_QUESTION, _ARP_ANSWER, goto=OUTPUT)
-ANSWER_NEXT_HOP_ARP = noting_questions(_ARP_ANSWER)
+ANSWER_ARP = Template(GATEWAY, KNOWN_ADDRESS, _ARP_REQUEST, _ARP_REPLY, goto=OUTPUT)
+ANSWER_NEXT_HOP_ARP = learn_and_reply_template(_ARP_REPLY)
 _SOLICITATION: Match = {
     NETWORK: Var("network"),
     **_ND,
@@ -126,7 +126,7 @@ _SOLICITATION: Match = {
 }
 _SOLICITED = Template(
     GATEWAY,
-    FOR_US,
+    KNOWN_ADDRESS,
     _SOLICITATION,
     [
         move(f.ETH_SRC, f.ETH_DST),
@@ -140,29 +140,29 @@ _SOLICITED = Template(
 )
 # A solicitation for duplicate address detection has no link-layer address option (RFC 4862 section 5.4.2).
 # The switch drops such a solicitation, because it has no room for the option that the reply needs.
-_NO_SOURCE = Template(GATEWAY, FOR_US + 1, {**_SOLICITATION, f.ND_SLL: 0})
+_NO_SOURCE = Template(GATEWAY, KNOWN_ADDRESS + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,
-    FOR_US,
+    KNOWN_ADDRESS,
     {**_ND, f.ICMPV6_TYPE: f.ICMPV6_NA},
-    [move(f.ETH_SRC, f.ND_TLL), *_BACK],
+    [move(f.ETH_SRC, f.ND_TLL), *_RETURN_TO_SENDER],
     goto=OUTPUT,
 )
 SEND_TO_ROUTER = {
     version: Template(
         GATEWAY,
-        OTHER + 1,
+        TO_GATEWAY_MAC + 1,
         {NETWORK: Var("network"), f.ETH_DST: Var("mac"), f.ETH_TYPE: ip},
         [load(ROUTER, Var("router")), load(ROUTED_FROM, Var("network"))],
         goto=ROUTE,
     )
     for version, ip in _IP.items()
 }
-_NOT_ROUTED = Template(GATEWAY, OTHER, {NETWORK: Var("network"), f.ETH_DST: Var("mac")})
-_NOT_FOR_US = Template(GATEWAY, DEFAULT, {}, goto=L2_LEARNING)
+_NOT_ROUTED = Template(GATEWAY, TO_GATEWAY_MAC, {NETWORK: Var("network"), f.ETH_DST: Var("mac")})
+_NOT_TO_GATEWAY = Template(GATEWAY, DEFAULT, {}, goto=L2_LEARNING)
 
 
-def _echo(version: int) -> Template:
+def _echo_reply_template(version: int) -> Template:
     """Return the template that rewrites an echo request (ping) into its reply.
 
     The template does not match fragments, because the switch cannot reply to a single fragment.
@@ -180,7 +180,7 @@ def _echo(version: int) -> Template:
         **icmp,
     }
     actions = [
-        *forgetting(),
+        *clear_connection_state(),
         move(f.ETH_SRC, SCRATCH),
         move(f.ETH_DST, f.ETH_SRC),
         move(SCRATCH, f.ETH_DST),
@@ -188,12 +188,12 @@ def _echo(version: int) -> Template:
         set_field(_SRC[version], Var("address")),
         set_reply_type,
         set_field(f.IP_TTL, TTL),
-        *_BACK,
+        *_RETURN_TO_SENDER,
     ]
     return Template(ROUTE, ECHO, match, actions, goto=ACL_SET_TO)
 
 
-ANSWER_PING = {version: _echo(version) for version in _IP}
+ANSWER_PING = {version: _echo_reply_template(version) for version in _IP}
 _OWN = {
     version: Template(ROUTE, OWN, {ROUTER: Var("router"), f.ETH_TYPE: ip, _DST[version]: Var("address")})
     for version, ip in _IP.items()
@@ -201,7 +201,7 @@ _OWN = {
 _NEIGHBOUR = {
     version: Template(
         NEIGHBOUR,
-        FOR_US,
+        KNOWN_ADDRESS,
         {NETWORK: Var("network"), f.ETH_TYPE: ip, _DST[version]: Var("address")},
         [set_field(f.ETH_DST, Var("mac"))],
         goto=NEXT,
@@ -210,7 +210,7 @@ _NEIGHBOUR = {
 }
 
 
-def _never() -> Iterator[Template]:
+def _invalid_packet_templates() -> Iterator[Template]:
     """Yield the templates that drop packets with a martian address or a TTL of 0."""
     for text in MARTIANS:
         net = ip_network(text)
@@ -222,10 +222,10 @@ def _never() -> Iterator[Template]:
         yield Template(ROUTE, EXPIRED, {f.ETH_TYPE: ip, f.IP_TTL: 0})
 
 
-_NEVER = tuple(_never())
+_DROP_INVALID = tuple(_invalid_packet_templates())
 
 
-def _told(version: int, table: Table, priority: int, match: Match, opcode: Opcode) -> Template:
+def _icmp_error_template(version: int, table: Table, priority: int, match: Match, opcode: Opcode) -> Template:
     """Return a template that drops a packet and asks the daemon to send an ICMP error from the gateway."""
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     loads = [load(word, Var(word.name)) for word in words]
@@ -233,12 +233,22 @@ def _told(version: int, table: Table, priority: int, match: Match, opcode: Opcod
     return Template(table, priority, full_match, [*loads, *tenant_punt(opcode, table)])
 
 
-_EXPIRED = {version: _told(version, ROUTE, EXPIRED, {f.IP_TTL: 1}, Opcode.TIME_EXCEEDED) for version in _IP}
-_NO_WAY = {version: _told(version, ROUTE, NO_WAY, {}, Opcode.NO_ROUTE) for version in _IP}
-_LARGE = {version: _told(version, MTU, LARGE, {TOO_LARGE: 1}, Opcode.TOO_LARGE) for version in _IP}
+_EXPIRED = {
+    version: _icmp_error_template(version, ROUTE, EXPIRED, {f.IP_TTL: 1}, Opcode.TIME_EXCEEDED)
+    for version in _IP
+}
+_UNROUTABLE = {
+    version: _icmp_error_template(version, ROUTE, UNROUTABLE, {}, Opcode.NO_ROUTE) for version in _IP
+}
+_OVERSIZED = {
+    version: _icmp_error_template(version, MTU, OVERSIZED, {TOO_LARGE: 1}, Opcode.TOO_LARGE)
+    for version in _IP
+}
 
 
-def _answer(packet: PacketIn, kinds: Mapping[int, tuple[int, int]], mtu: int = 0) -> Iterator[PacketOut]:
+def _send_icmp_error(
+    packet: PacketIn, kinds: Mapping[int, tuple[int, int]], mtu: int = 0
+) -> Iterator[PacketOut]:
     """Send an ICMP error from the gateway through the packet's ingress port."""
     version = version_of(packet.data)
     if version is None:
@@ -252,12 +262,12 @@ def _answer(packet: PacketIn, kinds: Mapping[int, tuple[int, int]], mtu: int = 0
 
 def time_exceeded(packet: PacketIn) -> Iterator[PacketOut]:
     """Reply with ICMP "time exceeded" to a packet whose TTL or hop limit has expired."""
-    return _answer(packet, TIME_EXCEEDED)
+    return _send_icmp_error(packet, TIME_EXCEEDED)
 
 
 def no_route(packet: PacketIn) -> Iterator[PacketOut]:
     """Reply with ICMP "destination unreachable" to a packet for which the router has no route."""
-    return _answer(packet, NO_ROUTE)
+    return _send_icmp_error(packet, NO_ROUTE)
 
 
 def too_large(packet: PacketIn) -> Iterator[PacketOut]:
@@ -266,10 +276,10 @@ def too_large(packet: PacketIn) -> Iterator[PacketOut]:
     An IPv4 packet without the DF flag also gets this error, because the switch cannot fragment packets. After
     the sender has learned the path MTU, the sender fragments its packets itself.
     """
-    return _answer(packet, PACKET_TOO_BIG, packet.register(NEXT_MTU))
+    return _send_icmp_error(packet, PACKET_TOO_BIG, packet.register(NEXT_MTU))
 
 
-def _network(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
+def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
     """Yield the gateway flows for one network of a router.
 
     `measured` contains the IP versions for which the router checks packets against an MTU.
@@ -288,13 +298,13 @@ def _network(network: RoutedNetwork, router: int, measured: Collection[int]) -> 
         words = address_words(GATEWAY_WORDS, version, address)
         yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)
         yield _EXPIRED[version](mark, network=network.tag, **words)
-        yield _NO_WAY[version](mark, network=network.tag, **words)
+        yield _UNROUTABLE[version](mark, network=network.tag, **words)
         if version in measured:
-            yield _LARGE[version](mark, network=network.tag, **words)
+            yield _OVERSIZED[version](mark, network=network.tag, **words)
     yield _NOT_ROUTED(mark, network=network.tag, mac=network.mac)
 
 
-def _prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Match]:
+def _match_prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Match]:
     address, length = prefix
     bits = _BITS[version]
     mask = (1 << bits) - (1 << bits - length)
@@ -302,12 +312,12 @@ def _prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[int, Ma
     return PREFIX + length, {**match, _DST[version]: (address, mask)} if length else match
 
 
-def _onto(tag: int, gateway: int) -> list[Action]:
+def _enter_network(tag: int, gateway: int) -> list[Action]:
     """Return the actions that decrement the TTL and send a packet from the gateway of the next network."""
-    return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), _FROM_NOWHERE]
+    return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), _CLEAR_IN_PORT]
 
 
-def _route(
+def _route_flows(
     mtu: int, prefix: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
 ) -> Iterator[Flow]:
     """Yield the flows of one route into a network with the given MTU.
@@ -322,20 +332,22 @@ def _route(
     yield flow(MTU if mtu else ROUTE, priority, match, actions, goto, cookie=mark)
 
 
-def _routes(router: SwitchRouter) -> Iterator[Flow]:
+def _routing_table_flows(router: SwitchRouter) -> Iterator[Flow]:
     for network in router.networks:
         for version, prefix in network.subnets:
-            prefix_match = _prefix(router.number, version, prefix)
-            actions = _onto(network.tag, network.mac)
-            yield from _route(network.mtu, prefix_match, actions, NEIGHBOUR, cookie(network.owner))
+            prefix_match = _match_prefix(router.number, version, prefix)
+            actions = _enter_network(network.tag, network.mac)
+            yield from _route_flows(network.mtu, prefix_match, actions, NEIGHBOUR, cookie(network.owner))
     for route in router.routes:
-        prefix_match = _prefix(router.number, route.version, route.prefix)
-        actions = _onto(route.tag, route.gateway)
+        prefix_match = _match_prefix(router.number, route.version, route.prefix)
+        actions = _enter_network(route.tag, route.gateway)
         if route.floating:
-            actions, next_table = [*actions, *to_floating(route.version, route.floating)], FLOATING
+            actions, next_table = [*actions, *load_virtual_ip(route.version, route.floating)], FLOATING
         else:
             actions, next_table = [*actions, set_field(f.ETH_DST, route.mac)], L2_LOOKUP
-        yield from _route(route.mtu, prefix_match, actions, next_table, cookie(router.owner, route.number))
+        yield from _route_flows(
+            route.mtu, prefix_match, actions, next_table, cookie(router.owner, route.number)
+        )
 
 
 @dataclass(frozen=True)
@@ -363,23 +375,23 @@ class Routing:
         """Yield the flows of all routers on one bridge."""
         mark = cookie(switch.owner)
         if switch.networks or switch.routers:
-            yield _NOT_FOR_US(mark)
+            yield _NOT_TO_GATEWAY(mark)
         if switch.routers:
             yield _ADVERTISE(mark)
-            for template in _NEVER:
+            for template in _DROP_INVALID:
                 yield template(mark)
         for hop in switch.next_hops:
-            yield from noting(hop, ANSWER_NEXT_HOP_ARP)
+            yield from learning_flows(hop, ANSWER_NEXT_HOP_ARP)
         yield from counting_flows(switch.next_hop_probes)
         if any(router.floating for router in switch.routers):
-            yield from floating_known(switch.owner)
+            yield from floating_known_flows(switch.owner)
         for router in switch.routers:
             versions_with_mtu = {
                 version for network in router.networks if network.mtu for version, _ in network.subnets
             } | {route.version for route in router.routes if route.mtu}
             for network in router.networks:
-                yield from _network(network, router.number, versions_with_mtu)
-            yield from _routes(router)
+                yield from _gateway_flows(network, router.number, versions_with_mtu)
+            yield from _routing_table_flows(router)
             for neighbour in router.neighbours:
                 yield _NEIGHBOUR[neighbour.version](
                     cookie(neighbour.owner),

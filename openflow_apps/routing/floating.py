@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from openflow_apps.routing.next_hop import LATELY, LONG_AGO, UNKNOWN, address_words, learn_mac
+from openflow_apps.routing.next_hop import REACHABLE, STALE, UNKNOWN, address_words, learn_mac
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, SwitchRouter
@@ -56,7 +56,7 @@ Each virtual IP needs two flows. The limit is necessary because an allowed IPv6 
 _BROADCAST = 0xFFFFFFFFFFFF
 
 
-class _Version(NamedTuple):
+class _AddressFields(NamedTuple):
     """The packet fields from which the switch learns the virtual IPs of one IP version.
 
     `said` matches an ARP packet or a neighbour advertisement. `address` and `mac` are the fields that contain
@@ -71,8 +71,8 @@ class _Version(NamedTuple):
 
 
 _VERSIONS = {
-    4: _Version(f.ETH_TYPE_IPV4, f.IPV4_DST, {f.ETH_TYPE: f.ETH_TYPE_ARP}, f.ARP_SPA, f.ARP_SHA),
-    6: _Version(
+    4: _AddressFields(f.ETH_TYPE_IPV4, f.IPV4_DST, {f.ETH_TYPE: f.ETH_TYPE_ARP}, f.ARP_SPA, f.ARP_SHA),
+    6: _AddressFields(
         f.ETH_TYPE_IPV6,
         f.IPV6_DST,
         {
@@ -87,40 +87,40 @@ _VERSIONS = {
 }
 
 
-def _slices(field: Field) -> Iterator[tuple[Bits, Bits]]:
+def _split_into_words(field: Field) -> Iterator[tuple[Bits, Bits]]:
     """Yield each 32-bit word of an address field with its register, most significant word first."""
     count = field.bits // 32
     for number, word in enumerate(NEXT_HOP_WORDS[:count]):
         yield Bits(field, 32 * (count - 1 - number), 32, field.name), word
 
 
-def _learning(version: _Version) -> list[Action]:
-    address = (copy_spec(bits, word) for bits, word in _slices(version.address))
+def _learn_actions(version: _AddressFields) -> list[Action]:
+    address = (copy_spec(bits, word) for bits, word in _split_into_words(version.address))
     key = (copy_spec(version.ethertype, f.ETH_TYPE), *address)
     return learn_mac(FLOATING_LEARNED, *key, mac=version.mac, limit=MAX_LEARNED)
 
 
-_LEARNING = {number: _learning(version) for number, version in _VERSIONS.items()}
+_LEARNING = {number: _learn_actions(version) for number, version in _VERSIONS.items()}
 
 _NEIGHBOUR = {
     number: Template(
         NEIGHBOUR,
         UNDECLARED,
         {NETWORK: Var("network"), f.ETH_TYPE: version.ethertype},
-        [move(bits, word) for bits, word in _slices(version.destination)],
+        [move(bits, word) for bits, word in _split_into_words(version.destination)],
         goto=FLOATING,
     )
     for number, version in _VERSIONS.items()
 }
-_ASK = tenant_punt(Opcode.NEXT_HOP, FLOATING_KNOWN)
+_REQUEST_MAC = tenant_punt(Opcode.NEXT_HOP, FLOATING_KNOWN)
 _KNOWN = (
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LATELY}, goto=NEXT),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=NEXT),
-    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: REACHABLE}, goto=NEXT),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: STALE}, _REQUEST_MAC, goto=NEXT),
+    Template(FLOATING_KNOWN, DECLARED, {NEXT_HOP_MAC: UNKNOWN}, _REQUEST_MAC),
 )
 
 
-def floating_known(owner: Owner) -> Iterator[Flow]:
+def floating_known_flows(owner: Owner) -> Iterator[Flow]:
     """Yield the flows of table floating_known, which all routers of a bridge share."""
     return (template(cookie(owner)) for template in _KNOWN)
 
@@ -133,18 +133,18 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
     ):
         yield _NEIGHBOUR[version](cookie(network_owners[tag]), network=tag)
     for floating_range in router.floating:
-        yield _asked(floating_range)
+        yield _lookup_flow(floating_range)
     for source in router.sources:
         yield from source_flows(source)
 
 
-def to_floating(version: int, address: int) -> list[Action]:
+def load_virtual_ip(version: int, address: int) -> list[Action]:
     """Return the actions that load a next hop's virtual IP into the registers that table floating matches."""
     words = address_words(NEXT_HOP_WORDS, version, address)
     return [load(word, words[word.name]) for word in NEXT_HOP_WORDS if word.name in words]
 
 
-def _asked(floating_range: FloatingRange) -> Flow:
+def _lookup_flow(floating_range: FloatingRange) -> Flow:
     """Return the flow that looks up the MAC address for a range of virtual IPs.
 
     If an interface declares the address, packets go to that interface until the switch learns a MAC address.
@@ -163,7 +163,7 @@ def _asked(floating_range: FloatingRange) -> Flow:
     gateway = address_words(GATEWAY_WORDS, floating_range.version, floating_range.gateway)
     actions = [load(word, gateway[word.name]) for word in GATEWAY_WORDS if word.name in gateway]
     if floating_range.mac is not None:
-        actions += [set_field(f.ETH_DST, floating_range.mac), load(NEXT_HOP_MAC, LONG_AGO)]
+        actions += [set_field(f.ETH_DST, floating_range.mac), load(NEXT_HOP_MAC, STALE)]
     priority = RANGE if floating_range.mac is None else DECLARED
     actions.append(resubmit(FLOATING_LEARNED))
     return flow(FLOATING, priority, match, actions, FLOATING_KNOWN, cookie=cookie(floating_range.owner))

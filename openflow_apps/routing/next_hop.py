@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from openflow_apps.icmp_arp_tcp_replies import who_has
+from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NextHop, Switch
@@ -36,21 +36,22 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-FRESH, KEPT = 30, 14400
+REACHABLE_TIMEOUT, UNUSED_MAC_TIMEOUT = 30, 14400
 """The timeouts of a learned MAC address, in seconds.
 
-After `FRESH`, the next packet triggers a new request (REACHABLE_TIME in RFC 4861 section 10). An unused
-address is deleted after `KEPT`, which equals the four hours that routers use for their ARP caches.
+After `REACHABLE_TIMEOUT`, the next packet triggers a new request (REACHABLE_TIME in RFC 4861 section 10). An
+unused address is deleted after `UNUSED_MAC_TIMEOUT`, which equals the four hours that routers use for their
+ARP caches.
 """
 
-UNKNOWN, LONG_AGO, LATELY = 0, 1, 2
+UNKNOWN, STALE, REACHABLE = 0, 1, 2
 """The states of a learned MAC address in the register next_hop_mac: unknown, stale and fresh.
 
 The values also serve as the priorities of the learned flows.
 """
 
 KNOWN = 100
-HEARD_NOTHING, HEARD_ASKING, HEARD_BY_US, HEARD = 123, 122, 121, 120
+WITHOUT_MAC_OPTION, LEARN_FROM_REQUEST, LEARN_FROM_REPLY, LEARN_FROM_OTHER = 123, 122, 121, 120
 """The priorities in table gateway for ARP and ND from a next hop, above the gateway's own flows."""
 
 _WORDS = {4: 1, 6: 4}
@@ -68,11 +69,11 @@ _NEXT_HOP = {
     )
     for version, count in _WORDS.items()
 }
-_ASK = tenant_punt(Opcode.NEXT_HOP, NEXT_HOP_KNOWN)
+_REQUEST_MAC = tenant_punt(Opcode.NEXT_HOP, NEXT_HOP_KNOWN)
 _KNOWN = [
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LATELY}, goto=NEXT),
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: LONG_AGO}, _ASK, goto=NEXT),
-    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, _ASK),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: REACHABLE}, goto=NEXT),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: STALE}, _REQUEST_MAC, goto=NEXT),
+    Template(NEXT_HOP_KNOWN, KNOWN, {NEXT_HOP_MAC: UNKNOWN}, _REQUEST_MAC),
 ]
 
 
@@ -87,8 +88,8 @@ def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Ac
         learn(
             table,
             priority=state,
-            hard_timeout=FRESH if state == LATELY else 0,
-            idle_timeout=KEPT if state == LONG_AGO else 0,
+            hard_timeout=REACHABLE_TIMEOUT if state == REACHABLE else 0,
+            idle_timeout=UNUSED_MAC_TIMEOUT if state == STALE else 0,
             cookie=Var("learned"),
             limit=limit,
             specs=[
@@ -98,11 +99,11 @@ def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Ac
                 load_spec(state, NEXT_HOP_MAC),
             ],
         )
-        for state in (LATELY, LONG_AGO)
+        for state in (REACHABLE, STALE)
     ]
 
 
-def _note(mac: f.Field) -> list[Action]:
+def _learn_next_hop(mac: f.Field) -> list[Action]:
     return learn_mac(NEXT_HOP_LEARNED, copy_spec(Var("mac"), f.ETH_DST), mac=mac)
 
 
@@ -118,30 +119,33 @@ _ADVERTISEMENT: Match = {
 }
 
 
-def _heard(match: Match, mac: f.Field) -> tuple[Template, Template]:
+def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
     """Return two templates that learn a next hop's MAC address from ARP or neighbour discovery.
 
     The first template consumes frames to the gateway. The second template forwards all other frames.
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
-        Template(GATEWAY, HEARD_BY_US, to_gateway, _note(mac)),
-        Template(GATEWAY, HEARD, match, _note(mac), goto=L2_LEARNING),
+        Template(GATEWAY, LEARN_FROM_REPLY, to_gateway, _learn_next_hop(mac)),
+        Template(GATEWAY, LEARN_FROM_OTHER, match, _learn_next_hop(mac), goto=L2_LEARNING),
     )
 
 
-_HEARD = {4: _heard(_ARP, f.ARP_SHA), 6: _heard(_ADVERTISEMENT, f.ND_TLL)}
-_NO_TARGET = Template(GATEWAY, HEARD_NOTHING, {**_ADVERTISEMENT, f.ND_TLL: 0})
+_LEARNING_TEMPLATES = {
+    4: _learning_templates(_ARP, f.ARP_SHA),
+    6: _learning_templates(_ADVERTISEMENT, f.ND_TLL),
+}
+_NO_TARGET = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 0})
 
 
-def noting(hop: NextHop, asked: Template) -> Iterator[Flow]:
+def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
     """Yield the flows of table gateway that learn the next hop's MAC address.
 
     `asked` is the template that replies to the next hop's ARP requests.
     """
-    mark, variables = cookie(hop.owner), _about(hop)
+    mark, variables = cookie(hop.owner), _template_variables(hop)
     address, gateway_mac = hop.gateway
-    _, learn_and_forward = _HEARD[hop.version]
+    _, learn_and_forward = _LEARNING_TEMPLATES[hop.version]
     yield reply_flow(hop)
     yield learn_and_forward(mark, **variables)
     if hop.version == 6:
@@ -150,15 +154,15 @@ def noting(hop: NextHop, asked: Template) -> Iterator[Flow]:
         yield asked(mark, **variables, gateway_mac=gateway_mac, gateway=address)
 
 
-def noting_outer(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
+def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
     """Return the flow that learns a next hop's MAC address from its ARP requests for a NAT address."""
-    return asked(mark, **_about(hop), gateway_mac=hop.gateway[1], gateway=address)
+    return asked(mark, **_template_variables(hop), gateway_mac=hop.gateway[1], gateway=address)
 
 
 def reply_flow(hop: NextHop) -> Flow:
     """Return the flow of table gateway that receives the next hop's replies to the gateway."""
-    learn_from_reply, _ = _HEARD[hop.version]
-    return learn_from_reply(cookie(hop.owner), **_about(hop), gateway_mac=hop.gateway[1])
+    learn_from_reply, _ = _LEARNING_TEMPLATES[hop.version]
+    return learn_from_reply(cookie(hop.owner), **_template_variables(hop), gateway_mac=hop.gateway[1])
 
 
 def learned_cookie(hop: NextHop) -> int:
@@ -166,7 +170,7 @@ def learned_cookie(hop: NextHop) -> int:
     return cookie(Owner(hop.owner.topology, f"{hop.owner.entity}/{hop.mac:x}"), LEARNED_RULE)
 
 
-def _about(hop: NextHop) -> dict[str, int]:
+def _template_variables(hop: NextHop) -> dict[str, int]:
     return {
         "port": hop.ofport,
         "network": hop.tag,
@@ -176,13 +180,13 @@ def _about(hop: NextHop) -> dict[str, int]:
     }
 
 
-def noting_questions(answer: Sequence[Action]) -> Template:
+def learn_and_reply_template(answer: Sequence[Action]) -> Template:
     """Return the template that learns a next hop's MAC address from its ARP request for the gateway.
 
     `answer` contains the actions that reply to the request.
     """
     match: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("gateway")}
-    return Template(GATEWAY, HEARD_ASKING, match, [*_note(f.ARP_SHA), *answer], goto=OUTPUT)
+    return Template(GATEWAY, LEARN_FROM_REQUEST, match, [*_learn_next_hop(f.ARP_SHA), *answer], goto=OUTPUT)
 
 
 def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[str, int]:
@@ -193,7 +197,7 @@ def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[st
     }
 
 
-def ask(packet: PacketIn) -> Iterator[PacketOut]:
+def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     """Send an ARP request or a neighbour solicitation for a next hop from the gateway of its network.
 
     The request leaves through the next hop's uplink. A request for a virtual IP is flooded to the whole
@@ -209,7 +213,9 @@ def ask(packet: PacketIn) -> Iterator[PacketOut]:
     registers = {NETWORK: packet.register(NETWORK), OUT_PORT: packet.register(OUT_PORT)}
     size = 4 * _WORDS[version]
     table = OUTPUT if registers[OUT_PORT] else FLOOD
-    yield continue_in(table, who_has(packet.data[6:12], address[:size], target[:size]), registers)
+    yield continue_in(
+        table, build_address_request(packet.data[6:12], address[:size], target[:size]), registers
+    )
 
 
 @dataclass(frozen=True)
@@ -222,7 +228,7 @@ class NextHops:
     name: str = "next_hop"
     tables: tuple[Table, ...] = (NEXT_HOP, NEXT_HOP_LEARNED, NEXT_HOP_KNOWN)
     reads: tuple[str, ...] = ("owner", "next_hops")
-    answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.NEXT_HOP: ask})
+    answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.NEXT_HOP: resolve_next_hop})
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows for the next hops of one bridge."""

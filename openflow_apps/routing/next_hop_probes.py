@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from openflow_apps.icmp_arp_tcp_replies import who_has
+from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from openflow_apps.routing.floating import source_flows
 from openflow_apps.routing.next_hop import reply_flow
 from vswitchctl.model.flow import Flow
@@ -75,7 +75,7 @@ def request(probe: NextHopProbe) -> PacketOut:
     """
     size = 4 if probe.version == 4 else 16
     address, mac = probe.gateway
-    frame = who_has(mac.to_bytes(6), address.to_bytes(size), probe.address.to_bytes(size))
+    frame = build_address_request(mac.to_bytes(6), address.to_bytes(size), probe.address.to_bytes(size))
     if probe.mac:
         frame = probe.mac.to_bytes(6) + frame[6:]
     return continue_in(OUTPUT if probe.end else FLOOD, frame, {NETWORK: probe.tag, OUT_PORT: probe.ofport})

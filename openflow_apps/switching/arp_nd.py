@@ -61,7 +61,7 @@ SOLICITED_OVERRIDE = 0x60000000
 TARGET_LINK_LAYER = 2
 """The type of the ND option that contains the target's MAC address (RFC 4861 section 4.6.1)."""
 
-NOT_FOR_US, KNOWN, DEFAULT = 110, 100, 0
+MUST_FLOOD, KNOWN, DEFAULT = 110, 100, 0
 """The flow priorities for requests that must be flooded, for declared addresses, and for other frames."""
 
 
@@ -86,7 +86,9 @@ _ND: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6, ICMPV6_CODE: 0}
 _SOLICITATION: Match = {**_ND, ICMPV6_TYPE: ICMPV6_NS}
 
 # A gratuitous ARP is flooded, because it announces the sender's address or looks for a duplicate (RFC 5227).
-_OWN = Template(ARP_ND, NOT_FOR_US, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT)
+_GRATUITOUS_ARP = Template(
+    ARP_ND, MUST_FLOOD, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT
+)
 _ARP = Template(
     ARP_ND,
     KNOWN,
@@ -102,7 +104,7 @@ _ARP = Template(
         in_port(),
     ],
 )
-_ASK_ARP = Template(
+_UNICAST_ARP = Template(
     ARP_ND,
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: BROADCAST, **_REQUEST, ARP_TPA: Var("address")},
@@ -110,10 +112,10 @@ _ASK_ARP = Template(
     goto=NEXT,
 )
 # An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
-_PROBE = Template(ARP_ND, NOT_FOR_US, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
+_PROBE = Template(ARP_ND, MUST_FLOOD, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
 # Only the destination MAC address becomes unicast (RFC 6085). If the IPv6 destination were unicast too, the
 # target could omit its MAC address from the reply (RFC 4861 section 4.4).
-_ASK_ND = Template(
+_UNICAST_ND = Template(
     ARP_ND,
     KNOWN,
     {NETWORK: Var("network"), ETH_DST: (GROUP_BIT, GROUP_BIT), **_SOLICITATION, ND_TARGET: Var("address")},
@@ -122,7 +124,7 @@ _ASK_ND = Template(
 )
 # A solicitation without a source link-layer option is flooded. It may be duplicate address detection (RFC
 # 4862 section 5.4.2), and it has no room for the option that a reply needs.
-_NO_SOURCE = Template(ARP_ND, NOT_FOR_US, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
+_NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
     KNOWN,
@@ -143,22 +145,22 @@ _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(E
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
 
-_ANSWERS = {4: TemplateSet(_ARP, _OWN), 6: TemplateSet(_SOLICITED)}
-_ASKS = {4: TemplateSet(_ASK_ARP), 6: TemplateSet(_ASK_ND)}
+_REPLY_TEMPLATES = {4: TemplateSet(_ARP, _GRATUITOUS_ARP), 6: TemplateSet(_SOLICITED)}
+_UNICAST_TEMPLATES = {4: TemplateSet(_UNICAST_ARP), 6: TemplateSet(_UNICAST_ND)}
 
 
-def _known(address: KnownAddress) -> Iterator[Entry]:
+def _address_flows(address: KnownAddress) -> Iterator[Entry]:
     tag, version, ip, mac, ofport, owner = address
     if ofport is None:
-        return _ASKS[version].of(cookie(owner), tag, ip, mac)
-    return _ANSWERS[version].of(cookie(owner), tag, ip, mac, *((ofport,) if version == 4 else ()))
+        return _UNICAST_TEMPLATES[version].of(cookie(owner), tag, ip, mac)
+    return _REPLY_TEMPLATES[version].of(cookie(owner), tag, ip, mac, *((ofport,) if version == 4 else ()))
 
 
 def _address_part(address: KnownAddress) -> Part:
-    return Part((address.tag, address.version, address.address), (address,), _known)
+    return Part((address.tag, address.version, address.address), (address,), _address_flows)
 
 
-def _shared(owner: Owner, is_request: bool, versions: frozenset[int]) -> Iterator[Flow]:
+def _shared_flows(owner: Owner, is_request: bool, versions: frozenset[int]) -> Iterator[Flow]:
     mark = cookie(owner)
     if is_request:
         yield _PASS(mark)
@@ -186,7 +188,7 @@ class ArpNd:
         has_endpoints = any(port.endpoint for port in switch.ports)
         # Index 1 is the IP version of a `KnownAddress`. `itemgetter` is used for speed.
         versions = frozenset(map(itemgetter(1), switch.addresses))
-        yield Part("shared", (switch.owner, has_endpoints, versions), _shared)
+        yield Part("shared", (switch.owner, has_endpoints, versions), _shared_flows)
         yield Parts(switch.addresses, _address_part)
 
 

@@ -62,14 +62,14 @@ If flooding needs several flows, the continuation flows have the priority `FLOOD
 for frames from an overlay add 2 to these priorities.
 """
 
-FLOOD_PORTS = 900
+MAX_PORTS_PER_FLOW = 900
 """The maximum number of ports to which one flow floods a frame.
 
 Each port needs 40 to 72 bytes, and a flow is limited to 64 kB (ofp_header.length). The whole flood is also
 limited, because Open vSwitch stops processing a packet after 4,096 resubmits (ofproto-dpif-xlate.c).
 """
 
-COPIES_KEPT = 1 << 14
+MAX_CACHED_FLOOD_ACTIONS = 1 << 14
 """The maximum number of cached actions that flood a frame to one port.
 
 Each new port recompiles its network's flooding flows, but most of their actions stay the same.
@@ -85,7 +85,7 @@ _LOOKUP = TemplateSet(
         goto=NEXT,
     )
 )
-_LOOKUP_SENT_ON = Template(
+_LOOKUP_MIGRATING_VM = Template(
     L2_LOOKUP,
     KNOWN + 1,
     {IN_PORT: Var("link"), NETWORK: Var("network"), ETH_DST: Var("mac")},
@@ -108,43 +108,45 @@ _LOOKUP_LIMITED = Template(
     [resubmit(L2_LEARNED)],
     goto=UNKNOWN_STORM,
 )
-_FLOOD_FOUND = Template(FLOOD, DEFAULT, {}, goto=NEXT)
+_SKIP_FLOOD = Template(FLOOD, DEFAULT, {}, goto=NEXT)
 
 
-def _unknown(port: SwitchPort, learning: Collection[int]) -> tuple[int, ...]:
+def _limited_network_tags(port: SwitchPort, learning: Collection[int]) -> tuple[int, ...]:
     """Return the tags of the networks in which the port's unknown unicast traffic is rate-limited."""
     if port.limits is None or port.limits.unknown_unicast is None:
         return ()
     return tuple(membership.tag for membership in port.memberships if membership.tag in learning)
 
 
-def _of_port(port: SwitchPort, counted: Sequence[int]) -> Iterator[Entry]:
+def _compile_port(port: SwitchPort, counted: Sequence[int]) -> Iterator[Entry]:
     yield from port_flows(port)
     for tag in counted:
         if port.limits is not None:
             yield _LOOKUP_LIMITED(cookie(port.limits.owner), network=tag, port=port.ofport)
 
 
-def _of_mac(known: KnownMac) -> Iterator[Entry]:
+def _mac_flows(known: KnownMac) -> Iterator[Entry]:
     return _LOOKUP.of(cookie(known.owner), known.tag, known.mac, known.ofport)
 
 
-def _of_sent_on(one: SentOn) -> Iterator[Flow]:
-    yield _LOOKUP_SENT_ON(cookie(one.owner), link=one.link, network=one.tag, mac=one.mac, port=one.ofport)
+def _migrating_vm_flows(one: SentOn) -> Iterator[Flow]:
+    yield _LOOKUP_MIGRATING_VM(
+        cookie(one.owner), link=one.link, network=one.tag, mac=one.mac, port=one.ofport
+    )
 
 
-def _of_hop(hop: NextHop) -> Iterator[Flow]:
+def _next_hop_flows(hop: NextHop) -> Iterator[Flow]:
     yield _LOOKUP_NEXT_HOP(cookie(hop.owner), network=hop.tag, mac=hop.mac, port=hop.ofport)
 
 
-def _shared(owner: Owner) -> Iterator[Flow]:
+def _shared_flows(owner: Owner) -> Iterator[Flow]:
     mark = cookie(owner)
     yield _LOOKUP_GROUP(mark)
-    yield _FLOOD_FOUND(mark)
+    yield _SKIP_FLOOD(mark)
 
 
 @dataclass(frozen=True, slots=True)
-class _Copies:
+class _FloodPorts:
     """The properties of ports that affect flooding.
 
     `ways` maps a port to the table that handles its copy of a frame. The default is table output. `limited`
@@ -155,29 +157,29 @@ class _Copies:
     limited: frozenset[int]
     rejecting: frozenset[int]
 
-    def of(self, ports: Collection[int]) -> _Copies:
+    def of(self, ports: Collection[int]) -> _FloodPorts:
         """Return the flooding properties of only the given ports."""
         next_tables = {port: self.ways[port] for port in ports if port in self.ways}
-        return _Copies(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
+        return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
 
-def _copies(ports: Sequence[SwitchPort]) -> _Copies:
-    return _Copies(
-        {port.ofport: _way(port) for port in ports},
+def _collect_flood_ports(ports: Sequence[SwitchPort]) -> _FloodPorts:
+    return _FloodPorts(
+        {port.ofport: _table_after_flood(port) for port in ports},
         frozenset(port.ofport for port in ports if port.limits is not None and port.limits.limits_to),
         frozenset(port.ofport for port in ports if port.acl is not None and port.acl.coverage.rejects_in),
     )
 
 
-def _way(port: SwitchPort) -> Table:
+def _table_after_flood(port: SwitchPort) -> Table:
     """Return the table that handles this port's copy of a flooded frame."""
     if port.acl is not None:
         return CT_TO
     return QOS_TO if port.limits is not None and port.limits.limits_to else OUTPUT
 
 
-@lru_cache(maxsize=COPIES_KEPT)
-def _copy(port: int, by: Table, limited: bool) -> Action:
+@lru_cache(maxsize=MAX_CACHED_FLOOD_ACTIONS)
+def _flood_action(port: int, by: Table, limited: bool) -> Action:
     """Return the action that sends a copy of a flooded frame to one port.
 
     `limited` is true if a meter on this bridge or the next bridge may drop the copy.
@@ -195,27 +197,29 @@ def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
     return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
 
 
-def _network(network: SwitchNetwork, copies: _Copies) -> Iterator[Flow]:
+def _network_flows(network: SwitchNetwork, copies: _FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
-    yield from _floods(network, network.flood, copies, 0)
+    yield from _flood_flows(network, network.flood, copies, 0)
     for mesh, ports in network.split:
-        yield from _floods(network, ports, copies, mesh)
+        yield from _flood_flows(network, ports, copies, mesh)
 
 
-def _floods(network: SwitchNetwork, to: tuple[int, ...], copies: _Copies, mesh: int) -> Iterator[Flow]:
+def _flood_flows(
+    network: SwitchNetwork, to: tuple[int, ...], copies: _FloodPorts, mesh: int
+) -> Iterator[Flow]:
     """Yield the flows that flood the frames of a network to the ports in `to`.
 
     If `mesh` is not 0, the flows match only frames from that overlay. `to` then excludes the overlay's
     tunnels, because the other hosts have already received the frame (split horizon).
     """
-    parts = range(0, max(len(to), 1), FLOOD_PORTS) if mesh else range(0, len(to), FLOOD_PORTS)
+    parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
     for part, start in enumerate(parts):
-        ports = to[start : start + FLOOD_PORTS]
+        ports = to[start : start + MAX_PORTS_PER_FLOW]
         actions = [load(COPIED, 1)] if not copies.rejecting.isdisjoint(ports) else []
         for port in ports:
             limited = port in copies.limited or port in network.apart
-            actions.append(_copy(port, copies.ways.get(port, OUTPUT), limited))
+            actions.append(_flood_action(port, copies.ways.get(port, OUTPUT), limited))
         if part < len(parts) - 1:
             actions += [load(OUT_PORT, 0), load(FLOOD_PART, part + 1), resubmit(FLOOD)]
         match: dict[Field | Bits, MatchValue] = {NETWORK: network.tag, OUT_PORT: 0, NO_FLOOD: 0}
@@ -227,10 +231,12 @@ def _floods(network: SwitchNetwork, to: tuple[int, ...], copies: _Copies, mesh: 
         yield flow(FLOOD, priority, match, actions, cookie=cookie(network.owner))
 
 
-def copies_to(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOut]:
+def send_to_ports(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[PacketOut]:
     """Send a frame to only the given ports of a network, with the VLAN tag that each port needs."""
-    for start in range(0, len(ports), FLOOD_PORTS):
-        copies = [_copy(port, OUTPUT, limited=False) for port in ports[start : start + FLOOD_PORTS]]
+    for start in range(0, len(ports), MAX_PORTS_PER_FLOW):
+        copies = [
+            _flood_action(port, OUTPUT, limited=False) for port in ports[start : start + MAX_PORTS_PER_FLOW]
+        ]
         yield PacketOut(frame, encoded(load(NETWORK, tag), *copies))
 
 
@@ -265,34 +271,36 @@ class L2:
         if switch.bond:
             yield Part("bond", (switch.owner,), bond_flows)
         if switch.networks:
-            yield Part("shared", (switch.owner,), _shared)
+            yield Part("shared", (switch.owner,), _shared_flows)
         learning = {network.tag for network in switch.networks if network.learns}
         yield Parts([port for port in switch.ports if port.limits is None], _port_part)
         for port in switch.ports:
             if port.limits is not None:
-                yield Part(("port", port.ofport), (port, _unknown(port, learning)), _of_port)
-        copies = _copies(switch.ports)
+                yield Part(
+                    ("port", port.ofport), (port, _limited_network_tags(port, learning)), _compile_port
+                )
+        copies = _collect_flood_ports(switch.ports)
         for network in switch.networks:
-            yield Part(("network", network.tag), (network, copies.of(network.flood)), _network)
-        yield from _lookups(switch)
+            yield Part(("network", network.tag), (network, copies.of(network.flood)), _network_flows)
+        yield from _lookup_parts(switch)
 
 
 def _port_part(port: SwitchPort) -> Part:
     """Return the group of flows for a port that has no rate limits."""
-    return Part(("port", port.ofport), (port, ()), _of_port)
+    return Part(("port", port.ofport), (port, ()), _compile_port)
 
 
 def _mac_part(known: KnownMac) -> Part:
-    return Part((known.tag, known.mac), (known,), _of_mac)
+    return Part((known.tag, known.mac), (known,), _mac_flows)
 
 
-def _lookups(switch: Switch) -> Iterator[Part | Parts]:
+def _lookup_parts(switch: Switch) -> Iterator[Part | Parts]:
     """Yield the groups of flows that look up destination MAC addresses."""
     yield Parts(switch.macs, _mac_part)
     for migrating_vm in switch.sent_on:
-        yield Part(("sent on", migrating_vm.tag, migrating_vm.mac), (migrating_vm,), _of_sent_on)
+        yield Part(("sent on", migrating_vm.tag, migrating_vm.mac), (migrating_vm,), _migrating_vm_flows)
     for hop in switch.next_hops:
-        yield Part(("hop", hop.tag, hop.version, hop.address), (hop,), _of_hop)
+        yield Part(("hop", hop.tag, hop.version, hop.address), (hop,), _next_hop_flows)
 
 
 APP = L2()

@@ -36,7 +36,7 @@ From highest to lowest, the flows match invalid source addresses, duplicates of 
 addresses, addresses to learn, and all other frames.
 """
 
-ONE_AT_A_TIME = 2
+SINGLE_FLOW_LIMIT = 2
 """The learn limit that allows one flow. It is 2, because Open vSwitch also counts the replaced flow."""
 
 _GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
@@ -136,7 +136,7 @@ class Learning:
                         network=entry.tag,
                         mac=entry.mac,
                         ageing=ageing[entry.tag],
-                        limit=ONE_AT_A_TIME,
+                        limit=SINGLE_FLOW_LIMIT,
                         learned=cookie(entry.owner, LEARNED_RULE),
                     )
 

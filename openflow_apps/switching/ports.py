@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import cache
 from itertools import product
 
-from openflow_apps.lan.bpdus import BRIDGE_GROUP, note_bpdu
+from openflow_apps.lan.bpdus import BRIDGE_GROUP, record_bpdu
 from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import (
@@ -54,11 +54,11 @@ from vswitchctl.pipeline.tables import (
     Table,
 )
 
-NOTED, KNOWN, DEFAULT = 110, 100, 0
+SPECIAL_FRAME, KNOWN, DEFAULT = 110, 100, 0
 """The flow priorities for BPDUs and double-tagged frames, for a port's other frames, and for the default."""
 
 
-def _classify(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool = False) -> Template:
+def _classify_template(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool = False) -> Template:
     match: dict[Field | Bits, MatchValue] = {IN_PORT: Var("port"), VLAN_VID: Var("vid")}
     actions: list[Action] = [pop_vlan()] if tagged else []
     actions.append(load(NETWORK, Var("network")))
@@ -73,7 +73,8 @@ def _classify(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool 
 
 
 _CLASSIFY_TUNNEL = {
-    shape: _classify(False, *shape, CT_FROM, tunnel=True) for shape in product((False, True), (False, True))
+    shape: _classify_template(False, *shape, CT_FROM, tunnel=True)
+    for shape in product((False, True), (False, True))
 }
 
 _CLASSIFY_TAGGED = Template(
@@ -88,20 +89,22 @@ _CLASSIFY_RETURNED = Template(
 # Drop double-tagged frames. By default, Open vSwitch parses only one VLAN tag (vlan-limit in
 # ovs-vswitchd.conf.db(5)), and reports the second tag as the Ethertype. If the frame left through an untagged
 # port, the second tag would move it into another VLAN.
-_TAGGED_TWICE = [Template(CLASSIFY, NOTED, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN]
+_TAGGED_TWICE = [
+    Template(CLASSIFY, SPECIAL_FRAME, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN
+]
 
 _BPDU: dict[Field | Bits, MatchValue] = {IN_PORT: Var("port"), VLAN_VID: 0, ETH_DST: BRIDGE_GROUP}
 _CLASSIFY_BPDU = {
     (learn, after): Template(
         CLASSIFY,
-        NOTED,
+        SPECIAL_FRAME,
         _BPDU,
-        [note_bpdu(), load(NETWORK, Var("network")), *([load(LEARN, 1)] if learn else [])],
+        [record_bpdu(), load(NETWORK, Var("network")), *([load(LEARN, 1)] if learn else [])],
         goto=after,
     )
     for learn, after in product((False, True), (QOS_FROM, CT_FROM))
 }
-_BPDU_OF_TRUNK = Template(CLASSIFY, NOTED, _BPDU, [note_bpdu()])
+_BPDU_OF_TRUNK = Template(CLASSIFY, SPECIAL_FRAME, _BPDU, [record_bpdu()])
 
 _CLASSIFY_UNDERLAY = Template(CLASSIFY, KNOWN, {IN_PORT: Var("port"), VLAN_VID: 0}, goto=UNDERLAY)
 _CLASSIFY_BOND = Template(CLASSIFY, DEFAULT, {}, goto=BOND)
@@ -141,16 +144,16 @@ _OUTPUT_LAN = Template(OUTPUT, KNOWN, {NETWORK: Var("network"), OUT_PORT: Var("p
 
 
 @cache
-def _member(tagged: bool, learn: bool, flood: bool, after: Table) -> TemplateSet:
+def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) -> TemplateSet:
     """Return the ingress and output templates for a port in one network.
 
     `after` is the table to which frames from the port go next.
     """
     output_template = _OUTPUT_LAN if after is LAN_FROM else _OUTPUT_TAGGED if tagged else _OUTPUT_UNTAGGED
-    return TemplateSet(_classify(tagged, learn, flood, after), output_template)
+    return TemplateSet(_classify_template(tagged, learn, flood, after), output_template)
 
 
-def _after_classify(port: SwitchPort) -> Table:
+def _table_after_classify(port: SwitchPort) -> Table:
     """Return the table that follows table classify for frames from this port.
 
     Frames from links skip port security and ARP suppression, because their ingress bridge has applied both.
@@ -162,7 +165,7 @@ def _after_classify(port: SwitchPort) -> Table:
     return CT_FROM if port.limits is None else QOS_FROM
 
 
-def _handed_over(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow]:
+def _vlan_interface_flows(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow]:
     """Yield the flows that connect a VLAN interface's patch port to its parent device.
 
     The frames are tagged on the parent device and untagged on the patch port.
@@ -173,7 +176,7 @@ def _handed_over(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow]:
     yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
 
 
-def _bpdus(port: SwitchPort) -> Flow:
+def _bpdu_flow(port: SwitchPort) -> Flow:
     """Return the flow that records BPDUs from an uplink.
 
     BPDUs are untagged, so the flow forwards them only if the uplink carries an untagged network.
@@ -182,19 +185,19 @@ def _bpdus(port: SwitchPort) -> Flow:
     untagged = next((membership for membership in port.memberships if membership.vid is None), None)
     if untagged is None:
         return _BPDU_OF_TRUNK(mark, port=port.ofport, learned=learned)
-    template = _CLASSIFY_BPDU[untagged.learn, _after_classify(port)]
+    template = _CLASSIFY_BPDU[untagged.learn, _table_after_classify(port)]
     return template(mark, port=port.ofport, learned=learned, network=untagged.tag)
 
 
 def port_flows(port: SwitchPort) -> Iterator[Entry]:
     if port.vlan is not None:
-        yield from _handed_over(port, port.vlan)
+        yield from _vlan_interface_flows(port, port.vlan)
     mark = cookie(port.owner)
-    next_table = _after_classify(port)
+    next_table = _table_after_classify(port)
     if port.native is not None:
         yield _CLASSIFY_UNDERLAY(mark, port=port.ofport)
     elif port.outside:
-        yield _bpdus(port)
+        yield _bpdu_flow(port)
         if any(membership.vid is not None for membership in port.memberships):
             yield from (template(mark, port=port.ofport) for template in _TAGGED_TWICE)
     for membership in port.memberships:
@@ -213,7 +216,7 @@ def port_flows(port: SwitchPort) -> Iterator[Entry]:
             yield _FROM_SERVICE(mark, port=port.ofport, network=membership.tag)
             yield _INTO_SERVICE(mark, port=port.ofport, network=membership.tag)
             continue
-        templates = _member(
+        templates = _membership_templates(
             membership.vid is not None,
             membership.learn,
             membership.flood,

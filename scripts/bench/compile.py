@@ -27,7 +27,7 @@ from typing import Any
 from estate import NETWORKS, RULES, estate, stored
 from stand_ins import BRIDGE
 
-from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, provisional
+from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, with_placeholder_ofports
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
@@ -59,7 +59,7 @@ def main() -> None:
     arguments = parser.parse_args()
     apps, declared = load_apps(), stored(estate(arguments.ports))
     facts = Facts({}, False)
-    facts = provisional(compile_topology(declared, facts, apps), facts)
+    facts = with_placeholder_ofports(compile_topology(declared, facts, apps), facts)
     before = rss_mb()
 
     def compiled() -> FlowTable:

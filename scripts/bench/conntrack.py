@@ -33,7 +33,7 @@ from tests.support.switch.instances import Ovs, host_namespace, open_vswitch
 from vswitchctl.drivers.conntrack.select import (
     Leaving,
     TransferredConnections,
-    missing,
+    find_missing_connections,
     select_transferable,
 )
 from vswitchctl.drivers.conntrack.zones import Conntrack
@@ -93,7 +93,7 @@ def carried(
     clock.lap("document_ms")
     there.inject(zone, sent.connections)
     clock.lap("inject_ms")
-    lost = missing(sent.connections, there.read(zone))
+    lost = find_missing_connections(sent.connections, there.read(zone))
     clock.lap("verify_ms")
     full = {"full_ms": sum(clock.times.values()), **clock.cpu("full")}
     changed = max(1, count // 100)
@@ -106,7 +106,7 @@ def carried(
     there.inject(zone, change.connections)
     last.lap("last_ms")
     full |= last.cpu("last")
-    lost += missing(change.connections, there.read(zone))
+    lost += find_missing_connections(change.connections, there.read(zone))
     last.lap("last_verify_ms")
     if lost or len(sent.connections) != count or len(change.connections) != changed:
         sys.exit(f"bench/conntrack: {len(lost)} of {count} connections are not there")

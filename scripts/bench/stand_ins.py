@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, S
 from dataclasses import dataclass, field
 from typing import Any
 
-from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
 from vswitchctl.model.state.conntrack import TimeoutResult
 from vswitchctl.model.state.resources import (
@@ -87,7 +87,7 @@ class OvsStandIn:
         for change in changes:
             _make(kinds[change.kind], change)
         owned = OvsState(kinds[Kind.BRIDGE], kinds[Kind.PORT])
-        numbering = Numbering(was.ofports)  # each port gets the number that it requests
+        numbering = OfportAllocator(was.ofports)  # each port gets the number that it requests
         ofports = {
             key: was.ofports.get(key) or numbering.give(key, one.owner) for key, one in owned.ports.items()
         }
@@ -96,7 +96,7 @@ class OvsStandIn:
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
         """The numbers that new ports among these changes get."""
-        numbering = Numbering(self._devices.ovs.ofports)
+        numbering = OfportAllocator(self._devices.ovs.ofports)
         new = (one for one in changes if one.kind is Kind.PORT and one.action is Action.ADD)
         return {one.key: numbering.give(one.key, one.desired.owner) for one in new}
 

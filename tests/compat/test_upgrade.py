@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.daemon.stack import PATIENCE
-from vswitchctl.drivers.processes.database_copy import DATABASE, ask, read_schema
+from vswitchctl.drivers.processes.database_copy import DATABASE, read_schema, send_request
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.drivers.processes.intent_server import IntentServer, schema_file
 from vswitchctl.errors import UserError
@@ -44,7 +44,7 @@ def test_an_upgrade_converts_the_served_database_and_a_way_back_is_refused(
         assert (settings.state_dir / f"intent.db.before-{before}").stat().st_mode & 0o777 == 0o600
         with contextlib.closing(IntentDatabase(server.remote, host="vm", timeout=PATIENCE)) as database:
             assert {"two-tenants", "routed"} <= database.read().keys()
-        ask(server.remote, "convert", [DATABASE, now | {"version": "99.0.0"}])
+        send_request(server.remote, "convert", [DATABASE, now | {"version": "99.0.0"}])
         with pytest.raises(
             UserError, match=r"converted by a newer version of vswitchctl \(the database has schema 99.0.0"
         ):

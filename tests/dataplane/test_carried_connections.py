@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.switch.two_switches import MACHINE, PEER, Site, Switch, site
 from tests.support.traffic.silent_ends import SECONDS, Stream, opened, until
-from vswitchctl.drivers.conntrack.select import missing, select_transferable, unrenewed
+from vswitchctl.drivers.conntrack.select import count_unrenewed, find_missing_connections, select_transferable
 
 CLOSED: list[dict[str, Any]] = [
     {"direction": "in", "action": "deny", "protocol": "tcp"},
@@ -85,7 +85,7 @@ def test_streams_to_silent_ends_go_on_at_the_other_switch(two: Site, acl: list[d
         carried = select_transferable(before)
         assert len(carried.connections) == len(running)
         assert not there.conntrack.inject(there.zone, carried.connections)
-        assert missing(carried.connections, there.conntrack.read(there.zone)) == ()
+        assert find_missing_connections(carried.connections, there.conntrack.read(there.zone)) == ()
 
         def switch() -> None:
             now = here.conntrack.read(here.zone)
@@ -100,7 +100,7 @@ def test_streams_to_silent_ends_go_on_at_the_other_switch(two: Site, acl: list[d
 
         refused(two)
         assert dropped(there), "what is refused is what would have been seen"
-        until(lambda: not unrenewed(there.conntrack.read(there.zone)), "marks are left")
+        until(lambda: not count_unrenewed(there.conntrack.read(there.zone)), "marks are left")
         there.program(acl)
         for stream in running:
             stream.flows()
@@ -123,10 +123,10 @@ def test_one_packet_makes_it_a_connection_like_any_other(two: Site) -> None:
         opener = socket.create_connection((PEER[0], 9000), SECONDS)
     with listener, opener, listener.accept()[0] as server:
         moved(two, CLOSED)
-        assert unrenewed(two.there.conntrack.read(two.there.zone)) == 1
+        assert count_unrenewed(two.there.conntrack.read(two.there.zone)) == 1
         server.sendall(b"once")
         assert opener.recv(16) == b"once"
-        until(lambda: not unrenewed(two.there.conntrack.read(two.there.zone)), "the mark is left")
+        until(lambda: not count_unrenewed(two.there.conntrack.read(two.there.zone)), "the mark is left")
         (line,) = two.there.appctl("dpctl/dump-conntrack", "-m", "-s", "netdev@ovs-netdev").splitlines()
         assert "state_orig=ESTABLISHED,state_reply=ESTABLISHED" in line
         assert int(re.findall(r"timeout=(\d+)", line)[0]) > 80_000
@@ -142,9 +142,9 @@ def test_nobody_needs_the_daemon(two: Site) -> None:
         for stream in running:
             stream.flows()
         assert dropped(two.there) == []
-        assert unrenewed(two.there.conntrack.read(two.there.zone)) == 4
+        assert count_unrenewed(two.there.conntrack.read(two.there.zone)) == 4
         two.there.answering = True
-        until(lambda: not unrenewed(two.there.conntrack.read(two.there.zone)), "marks are left")
+        until(lambda: not count_unrenewed(two.there.conntrack.read(two.there.zone)), "marks are left")
 
 
 def test_a_connection_that_a_rule_has_ended_stays_so(two: Site) -> None:

@@ -18,7 +18,7 @@ from vswitchctl.cluster.faults import Fault, faults
 from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
-from vswitchctl.intent.client import TIMEOUT_SECONDS
+from vswitchctl.intent.client import DATABASE_TIMEOUT
 from vswitchctl.intent.server import DATABASE
 from vswitchctl.settings import Settings
 
@@ -74,13 +74,13 @@ def test_no_write_is_lost_and_none_fails_while_the_leader_is_killed(three: list[
             for number in range(3):
                 assert list(reader.wait_for(f"l{number}", 40).topology.networks) == ["n39"]
     print(f"slowest write {slowest:.2f} s")
-    assert slowest < TIMEOUT_SECONDS
+    assert slowest < DATABASE_TIMEOUT
 
 
 def test_a_frozen_server_is_left_for_another(three: list[Host]) -> None:
     """A client of a follower waits for the next leader, too, which takes a busy machine its time."""
     victim = leader(three)
-    with contextlib.closing(Client(everywhere(three), host="c", timeout=3 * TIMEOUT_SECONDS)) as client:
+    with contextlib.closing(Client(everywhere(three), host="c", timeout=3 * DATABASE_TIMEOUT)) as client:
         client.write(lans("l"), {})
         victim.freeze()
         for turn in range(5):
@@ -96,7 +96,7 @@ def test_a_frozen_server_keeps_nobody_who_comes(three: list[Host]) -> None:
     victim.freeze()
     for number in range(6):
         remotes = f"{victim.remote},{other.remote}"
-        with contextlib.closing(Client(remotes, host="c", timeout=3 * TIMEOUT_SECONDS)) as client:
+        with contextlib.closing(Client(remotes, host="c", timeout=3 * DATABASE_TIMEOUT)) as client:
             client.write(lans(f"l{number}"), {})
 
 
@@ -110,7 +110,7 @@ def test_a_minority_refuses_writes_and_is_read(three: list[Host]) -> None:
             started = time.monotonic()
             with pytest.raises(Unreachable, match="cannot reach a majority of its cluster") as caught:
                 client.write(lans("l", "late"), {})
-            assert time.monotonic() - started < TIMEOUT_SECONDS + MARGIN
+            assert time.monotonic() - started < DATABASE_TIMEOUT + MARGIN
             assert "vswitchctl db status" in caught.value.remedy
             assert client.read() == {"l": written}
         view = here.db.status()

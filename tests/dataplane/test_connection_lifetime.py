@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.daemon.stack import until
-from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, missing
+from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, find_missing_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
@@ -119,6 +119,6 @@ def test_a_standby_keeps_an_unchanged_tcp_connection_until_it_ends(switch, monke
         assert switch.seconds_left(1) > 23.5 * 3600
     switch.conntrack.empty(1)
     copy_after_an_hour()
-    assert missing([TCP], switch.conntrack.read(1)) == ()
+    assert find_missing_connections([TCP], switch.conntrack.read(1)) == ()
     copy_after_an_hour(ended=(TCP,))
     assert not switch.conntrack.read(1)

@@ -8,9 +8,14 @@ import pytest
 
 from tests.support.switch.instances import Ovs
 from tests.support.traffic.silent_ends import until
-from vswitchctl.drivers.conntrack.packed import UNKNOWN
+from vswitchctl.drivers.conntrack.packed import UNSUPPORTED_PROTOCOL
 from vswitchctl.drivers.conntrack.packets import BOTH_NAT
-from vswitchctl.drivers.conntrack.select import REFRESH, missing, select_transferable, unrenewed
+from vswitchctl.drivers.conntrack.select import (
+    REFRESH_INTERVAL,
+    count_unrenewed,
+    find_missing_connections,
+    select_transferable,
+)
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -81,7 +86,7 @@ def test_a_table_is_the_same_in_the_other_zone_and_so_is_what_changes(
     assert set(carried.connections) == set(wanted)
     assert len(carried.connections) == count
     assert not conntrack.inject(THERE, carried.connections)
-    assert missing(wanted, conntrack.read(THERE)) == ()
+    assert find_missing_connections(wanted, conntrack.read(THERE)) == ()
 
     denied = wanted[1]._replace(mark=wanted[1].mark | ENDED)
     fresh = [connection(number) for number in range(count, count + 5)]
@@ -111,8 +116,8 @@ def test_translations_go_along_and_what_cannot_go_is_counted(conntrack: Conntrac
     both = TRANSLATED[0]._replace(reply=Ends("10.9.0.2", "192.0.2.7", 53, 6000))
     stranger = TRANSLATED[0]._replace(protocol="sctp")
     left = conntrack.inject(HERE, [*TRANSLATED, both, both, stranger])
-    assert left == {BOTH_NAT: 2, UNKNOWN.format("sctp"): 1}
-    assert missing(TRANSLATED, conntrack.read(HERE)) == ()
+    assert left == {BOTH_NAT: 2, UNSUPPORTED_PROTOCOL.format("sctp"): 1}
+    assert find_missing_connections(TRANSLATED, conntrack.read(HERE)) == ()
     assert len(conntrack.read(HERE)) == len(TRANSLATED)
 
 
@@ -121,7 +126,7 @@ def test_a_translation_to_a_port_that_is_taken_is_missing(conntrack: Conntrack) 
     first = TRANSLATED[0]
     second = first._replace(original=first.original._replace(source="10.1.0.3"))
     assert not conntrack.inject(HERE, [first, second])
-    assert missing([first, second], conntrack.read(HERE)) == (second,)
+    assert find_missing_connections([first, second], conntrack.read(HERE)) == (second,)
 
 
 def test_what_open_vswitch_does_not_take_is_missing(conntrack: Conntrack) -> None:
@@ -131,7 +136,7 @@ def test_what_open_vswitch_does_not_take_is_missing(conntrack: Conntrack) -> Non
     assert not conntrack.inject(HERE, wanted)
     there = conntrack.read(HERE)
     assert len(there) == 6
-    assert len(missing(wanted, there)) == 4
+    assert len(find_missing_connections(wanted, there)) == 4
 
 
 def test_what_fades_stays_as_long_as_it_is_put_in_again(conntrack: Conntrack) -> None:
@@ -140,15 +145,15 @@ def test_what_fades_stays_as_long_as_it_is_put_in_again(conntrack: Conntrack) ->
     fading = [one for one in wanted if one.protocol != "tcp"]
     conntrack.inject(HERE, wanted)
     for _ in range(5):
-        conntrack._appctl("time/warp", str(int(REFRESH * 1000)))
+        conntrack._appctl("time/warp", str(int(REFRESH_INTERVAL * 1000)))
         conntrack.inject(HERE, fading)
-    assert missing(wanted, conntrack.read(HERE)) == ()
+    assert find_missing_connections(wanted, conntrack.read(HERE)) == ()
     conntrack._appctl("time/warp", "40000")
     until(lambda: len(conntrack.read(HERE)) == 8, "UDP and ICMP are kept")
-    assert set(missing(wanted, conntrack.read(HERE))) == set(fading)
+    assert set(find_missing_connections(wanted, conntrack.read(HERE))) == set(fading)
 
 
 def test_marks_tell_what_packets_have_to_renew(conntrack: Conntrack) -> None:
     wanted = [connection(number) for number in range(16)]
     conntrack.inject(HERE, wanted)
-    assert unrenewed(conntrack.read(HERE)) == sum(one.protocol == "tcp" for one in wanted) == 8
+    assert count_unrenewed(conntrack.read(HERE)) == sum(one.protocol == "tcp" for one in wanted) == 8

@@ -13,7 +13,7 @@ from tests.support.samples.migration_records import record
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.reporter import Reporter
-from vswitchctl.intent.tables import FAILED_TUNNEL, SAID_BY_HOSTS
+from vswitchctl.intent.tables import FAILED_TUNNEL, HOST_REPORT_TABLES
 from vswitchctl.model.state.members import JoiningNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.topology import Topology
@@ -41,7 +41,7 @@ def test_a_host_is_forgotten_with_all_it_said(connect: Open, server: IntentServe
         Conflict, match="host 'hv3' is still used by these topologies: l; remove the host from each topology"
     ):
         one.forget_host("hv3")
-    assert said_by(server, "hv3") == SAID_BY_HOSTS.keys() - {FAILED_TUNNEL}
+    assert said_by(server, "hv3") == HOST_REPORT_TABLES.keys() - {FAILED_TUNNEL}
     one.write(both.model_copy(update={"hosts": {"hv1": both.hosts["hv1"]}}), {})
     assert one.reports("l")["hv3"].status == "applying", "it is awaited"
     before = said_by(server, "hv1")
@@ -57,7 +57,7 @@ def said_by(server: IntentServer, host: str) -> set[str]:
     """Tables with rows of a host."""
     return {
         table
-        for table, column in SAID_BY_HOSTS.items()
+        for table, column in HOST_REPORT_TABLES.items()
         if any(row[column] == host for row in server.rows(table))
     }
 
@@ -80,4 +80,4 @@ def until_known(client: Client, host: str) -> None:
 
 
 def test_what_a_host_may_write_is_what_goes_with_it() -> None:
-    assert HOST_MAY_WRITE == SAID_BY_HOSTS
+    assert HOST_MAY_WRITE == HOST_REPORT_TABLES

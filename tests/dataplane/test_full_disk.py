@@ -14,7 +14,7 @@ from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.switch.instances import run
 from vswitchctl.cluster.faults import faults
-from vswitchctl.drivers.processes.member_file import topologies_in
+from vswitchctl.drivers.processes.member_file import read_topology_names
 from vswitchctl.errors import Unreachable, UserError
 
 SIZE = "600k"
@@ -89,7 +89,7 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
                 command()
             assert re.search(member, caught.value.remedy)
 
-        assert topologies_in(third.file) == {"l"}, "what a join would remove is known all the same"
+        assert read_topology_names(third.file) == {"l"}, "what a join would remove is known all the same"
         third.db.join(third.address, [first.address], replace=True)
 
         write(1)

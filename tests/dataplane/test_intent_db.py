@@ -25,7 +25,7 @@ from vswitchctl.errors import Conflict, InvalidTopology, NotFound, Unreachable
 from vswitchctl.intent.connection import ENTITIES_PER_SECOND
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.server import schema_path
-from vswitchctl.intent.tables import ARRIVAL, ASIDE, FAILED_TUNNEL, MEMBER, MOVE
+from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE, NON_INTENT_TABLES
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology, entities
@@ -35,7 +35,9 @@ __all__ = ["connect"]
 
 SAID_BY_HOSTS = {FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER}
 CONTENT = [
-    name for name in json.loads(schema_path().read_text())["tables"] if name not in ASIDE | SAID_BY_HOSTS
+    name
+    for name in json.loads(schema_path().read_text())["tables"]
+    if name not in NON_INTENT_TABLES | SAID_BY_HOSTS
 ]
 
 

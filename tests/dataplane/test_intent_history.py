@@ -21,8 +21,8 @@ from tests.support.simulation.strategies import topologies
 from tests.support.switch.instances import run
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
-from vswitchctl.intent.history import DESTROYED_KEPT, GENERATIONS_KEPT
-from vswitchctl.intent.past import UNKNOWN
+from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
+from vswitchctl.intent.past import UNKNOWN_SUMMARY
 from vswitchctl.intent.server import schema_path
 from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.state.intent import PolicyChange
@@ -152,23 +152,23 @@ CONTENT = ("Topology", "ACL", "ACL_Rule", "Network", "Tenant", "Claim", "Bridge"
 def test_so_many_generations_are_kept(connect: Open, server: IntentServer) -> None:
     db = connect()
     db.write(lans("l"), {})
-    for port in range(1, GENERATIONS_KEPT + 5):
+    for port in range(1, MAX_GENERATIONS + 5):
         db.write_policy("l", acl("web", port), fine)
-    assert numbers(db, "l") == list(range(6, GENERATIONS_KEPT + 6))
-    assert len(server.rows("Generation")) == GENERATIONS_KEPT
+    assert numbers(db, "l") == list(range(6, MAX_GENERATIONS + 6))
+    assert len(server.rows("Generation")) == MAX_GENERATIONS
     oldest, _ = db.document("l", 6)
     assert oldest.acls["web"] == acl("web", 5).value
-    with pytest.raises(NotFound, match=f"choose a generation from 6 to {GENERATIONS_KEPT + 5}"):
+    with pytest.raises(NotFound, match=f"choose a generation from 6 to {MAX_GENERATIONS + 5}"):
         db.document("l", 5)
 
 
 def test_so_many_destroyed_topologies_are_remembered(connect: Open, server: IntentServer) -> None:
     db = connect()
     db.write(lans("live"), {})
-    for number in range(DESTROYED_KEPT + 2):
+    for number in range(MAX_DESTROYED_HISTORIES + 2):
         db.write(lans(f"t{number}"), {})
         db.delete(f"t{number}")
-    assert len(server.rows("History")) == DESTROYED_KEPT + 1
+    assert len(server.rows("History")) == MAX_DESTROYED_HISTORIES + 1
     for gone in ("t0", "t1"):
         with pytest.raises(NotFound):
             db.history(gone)
@@ -246,7 +246,7 @@ def test_a_database_of_an_older_version_gets_a_history(tmp_path: Path, connect: 
         contextlib.closing(Client(again.remote, timeout=SECONDS)) as db,
     ):
         (only,) = db.history("rich")
-        assert (only.number, only.time, only.summary) == (2, None, UNKNOWN)
+        assert (only.number, only.time, only.summary) == (2, None, UNKNOWN_SUMMARY)
         assert db.document("rich", 2)[0] == rich(description="two")
         db.write_policy("rich", acl("web", 80), fine)
         assert [(one.number, one.kind) for one in db.history("rich")] == [(2, "apply"), (3, "policy")]
@@ -260,7 +260,7 @@ def test_a_history_that_an_older_version_wrote_past_begins_anew(connect: Open, s
         {"op": "update", "table": "Topology", "where": [], "row": {"generation": 5, "revision": 5}}
     )
     db.wait_for("l", 5)
-    assert [(one.number, one.summary) for one in db.history("l")] == [(5, UNKNOWN)]
+    assert [(one.number, one.summary) for one in db.history("l")] == [(5, UNKNOWN_SUMMARY)]
     with pytest.raises(NotFound):
         db.document("l", 1)
     db.write_policy("l", acl("web", 80), fine)

@@ -17,7 +17,7 @@ from pyroute2 import NFCTSocket
 from tests.support.switch.instances import HostNamespace
 from tests.support.traffic.silent_ends import SECONDS, opened
 from vswitchctl.drivers.conntrack.kernel import put
-from vswitchctl.drivers.conntrack.packed import UNKNOWN
+from vswitchctl.drivers.conntrack.packed import UNSUPPORTED_PROTOCOL
 from vswitchctl.model.state.conntrack import Connection, Ends
 
 ZONE = 5
@@ -217,7 +217,7 @@ def test_ten_thousand_are_put_in_and_what_cannot_be_is_counted(firewall: Firewal
     )
     many = [one(number, mark=number) for number in range(10_000)]
     left = firewall.put(*many, ping, one(1, "sctp"))
-    assert left == {UNKNOWN.format("sctp"): 1}
+    assert left == {UNSUPPORTED_PROTOCOL.format("sctp"): 1}
     table = firewall.table()
     assert len(table) == len(many) + 1
     assert sum("icmpv6" in entry and "type=128 code=0 id=7" in entry for entry in table) == 1

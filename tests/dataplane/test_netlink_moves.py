@@ -17,7 +17,7 @@ from tests.support.switch.instances import run, unique
 from tests.support.switch.netlink_host import NAMES, PATIENCE, Host
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.requests import GROUPS
+from vswitchctl.drivers.netlink.requests import DELETION_GROUPS
 from vswitchctl.drivers.netns import open_namespace
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import VethEnd, VethSpec
@@ -194,7 +194,7 @@ def test_other_devices_with_a_mark_like_ours_are_none_of_ours(host: Host) -> Non
 def test_the_group_that_goes_holds_nothing_else(host: Host, web: str) -> None:
     for number in range(20):
         host.ip("link", "add", f"x{number}", "type", "bridge")
-        host.ip("link", "set", f"x{number}", "group", str(GROUPS[number]))
+        host.ip("link", "set", f"x{number}", "group", str(DELETION_GROUPS[number]))
     host.clear()
     host.reconcile()
     assert set(host.links()) == {"lo", *(f"x{number}" for number in range(20))}

@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.switch.instances import Ovs
 from vswitchctl.drivers.openflow import OpenFlowDriver, program
-from vswitchctl.drivers.openflow.dump_portions import PORTION
+from vswitchctl.drivers.openflow.dump_portions import MAX_PORTION_FLOWS
 from vswitchctl.drivers.openflow.wire import HEADER, Bundle, MessageType, bundle_control
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.flow import Flow, FlowTable, table_id
@@ -108,7 +108,7 @@ def test_a_bridge_with_flows_is_changed_at_once_however_many(
 
     monkeypatch.setattr(program, "bundle_control", control)
     watched.connected()
-    count = 2 * program.RUN_OF + 1
+    count = 2 * program.FLOWS_PER_BUNDLE + 1
     assert watched.driver.apply("br0", lookups(count), (), blank=True) == []
     assert len(commits) == 3
     assert watched.driver.apply("br0", lookups(count, port=9), ()) == []
@@ -130,7 +130,7 @@ def test_an_empty_bridge_forwards_nothing_until_all_of_its_flows_are_there(
     monkeypatch.setattr(program, "flow_mods", mods)
     watched.connected()
     ports = Template(CLASSIFY, 100, {IN_PORT: Var("port")}, [load(NETWORK, 5)], PORT_SECURITY)
-    flows = ports.rows([(MARK, port) for port in range(1, 9)]) | lookups(program.RUN_OF)
+    flows = ports.rows([(MARK, port) for port in range(1, 9)]) | lookups(program.FLOWS_PER_BUNDLE)
     steps: list[int] = []
     assert watched.driver.apply("br0", flows, (), steps.append, blank=True) == []
     assert tables == [{L2_LOOKUP.id}, {CLASSIFY.id}]
@@ -171,7 +171,7 @@ def test_a_refused_flow_is_named_and_the_rest_applied(watched: Watched, count: i
     assert watched.driver.read("br0").owned == good
 
 
-@pytest.mark.parametrize("count", [10, 2 * program.SORTED])
+@pytest.mark.parametrize("count", [10, 2 * program.SORT_BATCH_SIZE])
 def test_an_empty_bridge_gets_all_but_what_is_refused_or_too_long(watched: Watched, count: int) -> None:
     """They are in the first of its bundles, and in the last."""
     watched.connected()
@@ -267,7 +267,7 @@ def strangers(watched: Watched) -> None:
 
 def test_flows_read_in_portions_are_all_flows(watched: Watched) -> None:
     watched.connected()
-    flows = spread(5 * PORTION)
+    flows = spread(5 * MAX_PORTION_FLOWS)
     assert watched.driver.apply("br0", flows, ()) == []
     strangers(watched)
     observed = watched.driver.read("br0")
@@ -279,7 +279,7 @@ def test_flows_read_in_portions_are_all_flows(watched: Watched) -> None:
 
 def test_what_changes_while_flows_are_read_is_noticed(watched: Watched) -> None:
     watched.connected()
-    flows = spread(5 * PORTION)
+    flows = spread(5 * MAX_PORTION_FLOWS)
     watched.driver.apply("br0", flows, ())
     for number in range(5):
         reader = threading.Thread(target=watched.driver.read, args=("br0",))

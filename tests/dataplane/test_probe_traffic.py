@@ -11,10 +11,15 @@ import pytest
 
 from tests.support.switch.instances import HostNamespace, run
 from tests.support.traffic.linux_lan import Lan
-from vswitchctl.diagnostics.verification.probe_traffic import ProbeReplies, ProbeRequest, asks, probe_traffic
+from vswitchctl.diagnostics.verification.probe_traffic import (
+    ProbeReplies,
+    ProbeRequest,
+    build_probe_requests,
+    probe_traffic,
+)
 from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
-from vswitchctl.topology.queries.traffic_classes import TCP, UDP, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import TCP, UDP, Traffic, list_traffic_classes
 
 KINDS = (
     *(Traffic("tcp 80", version, TCP, 80, ((80, 80),)) for version in (4, 6)),
@@ -38,8 +43,10 @@ def make_lan(host_ns: HostNamespace) -> Iterator[Callable[..., Lan]]:
 def probed(
     lan: Lan, *pairs: tuple[str, str], timeout: float = 8.0
 ) -> tuple[dict[ProbeRequest, list[str]], ProbeReplies]:
-    kinds = (*(one for one in kinds_of_traffic(lan.topology) if one.name == "icmp"), *KINDS)
-    packets = asks(lan.topology, [(lan.end(a), lan.end(b), kind) for a, b in pairs for kind in kinds])
+    kinds = (*(one for one in list_traffic_classes(lan.topology) if one.name == "icmp"), *KINDS)
+    packets = build_probe_requests(
+        lan.topology, [(lan.end(a), lan.end(b), kind) for a, b in pairs for kind in kinds]
+    )
     assert len({ask.traffic for ask in packets}) == 6
     return packets, probe_traffic(lan.topology, packets, packets, quiet=0.5, timeout=timeout)
 

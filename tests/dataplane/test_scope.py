@@ -15,7 +15,7 @@ import pytest
 from tests.support.database.intent_server import IntentServer
 from vswitchctl.errors import NotFound
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.full_replica import WholeIntent
+from vswitchctl.intent.full_replica import FullReplica
 from vswitchctl.model.topology import Topology
 
 pytestmark = pytest.mark.default
@@ -204,7 +204,7 @@ def test_half_a_topology_is_never_read(
 
 def test_everything_is_there_while_somebody_asks(connect: Open) -> None:
     own = connect("hv1", only_own=True)
-    whole = WholeIntent(own, partial(connect, "hv1"), idle=1.0)
+    whole = FullReplica(own, partial(connect, "hv1"), idle=1.0)
     with contextlib.closing(whole):
         assert not whole.open
         mine, other = spread("mine", "hv1"), spread("other", "hv2")

@@ -15,7 +15,7 @@ from tests.support.database.clients import SECONDS, Client, Open, connect, lans,
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.paths import ROOT
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, grant_roles
-from vswitchctl.drivers.processes.database_copy import DATABASE, ask, transact
+from vswitchctl.drivers.processes.database_copy import DATABASE, send_request, transact
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.server import schema_path
@@ -60,7 +60,7 @@ def test_rows_of_schema_1_23_are_read_and_not_rewritten(tmp_path: Path) -> None:
     with intent_server() as server:
         with closing(Client(server.remote, timeout=SECONDS)) as database:
             written = database.write(rich(), {})
-        ask(server.remote, "convert", [DATABASE, schema])
+        send_request(server.remote, "convert", [DATABASE, schema])
         assert convert_served(server.remote, schema_path(), tmp_path / "intent.db")[0] == "1.23.0"
         versions = server.versions(*tables)
         with closing(Client(server.remote, timeout=SECONDS)) as database:

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.switch.instances import HostNamespace, Ovs
 from tests.support.traffic.silent_ends import Stream, opened
-from vswitchctl.drivers.conntrack.select import missing, select_transferable
+from vswitchctl.drivers.conntrack.select import find_missing_connections, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -104,7 +104,7 @@ def test_translated_connections_go_on_by_the_next_table(gateway: Gateway) -> Non
         assert {one.translated for one in carried.connections} == {("src",)}
         assert {one.reply.destination_port // 10 for one in carried.connections} == {4000}
         assert not gateway.conntrack.inject(NEXT, carried.connections)
-        assert missing(carried.connections, gateway.conntrack.read(NEXT)) == ()
+        assert find_missing_connections(carried.connections, gateway.conntrack.read(NEXT)) == ()
         gateway.use(NEXT)
         for stream in running:
             stream.flows()

@@ -12,7 +12,7 @@ from tests.support.simulation.policies import document
 from vswitchctl.cli.common.client import Client
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.probe_traffic import asks, probe_traffic
+from vswitchctl.diagnostics.verification.probe_traffic import build_probe_requests, probe_traffic
 from vswitchctl.diagnostics.verification.reachability import first_addresses
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
@@ -39,7 +39,7 @@ def test_packets_go_where_a_random_policy_says(stack: Stack, seed: int) -> None:
     # Blue has red's addresses: a host answers itself where it asks for one of its own.
     asked = {
         ask: ends
-        for ask, ends in asks(topology, questions).items()
+        for ask, ends in build_probe_requests(topology, questions).items()
         if ask.address not in own[ask.source].values()
     }
     expected = {

@@ -22,7 +22,7 @@ from tests.support.daemon.stack import machine, run, until
 from tests.support.lab.labs import LABS, Lab
 from tests.support.lab.traces import bridges, trace
 from tests.support.paths import TOPOLOGIES
-from vswitchctl.lab.boot import OWN
+from vswitchctl.lab.boot import EMPTY_DIRECTORIES
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.load import load
@@ -42,7 +42,7 @@ def test_each_host_is_a_machine_of_its_own(lab: Lab) -> None:
         assert {view["name"] for view in lab.api(host, "/hosts")} == set(HOSTS), (
             "and not of this machine's own"
         )
-        for name in OWN:
+        for name in EMPTY_DIRECTORIES:
             own = lab.machine(host).directory / name
             assert os.getxattr(own, "trusted.overlay.opaque") == b"y", "it never sees this machine's"
         until(lambda host=host: lab.in_sync(host), f"{host} is in sync")  # type: ignore[misc]

@@ -12,7 +12,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import endpoints_of, members
 from tests.support.simulation.strategies import topologies
-from vswitchctl.features.qos.compile import limits_what_comes_in
+from vswitchctl.features.qos.compile import has_inbound_meter
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import OURS, SLOTS
@@ -51,7 +51,7 @@ def test_flows_and_meters_of_a_bridge_belong_together(topology: Topology) -> Non
 @given(topologies(), st.data())
 def test_a_flood_reaches_all_but_those_over_their_limit(topology: Topology, data: st.DataObject) -> None:
     fabric = Fabric(topology)
-    limited = [end for end in topology.endpoints() if limits_what_comes_in(topology, end)]
+    limited = [end for end in topology.endpoints() if has_inbound_meter(topology, end)]
     over = set(data.draw(st.lists(st.sampled_from(limited)))) if limited else set()
     for (bridge, one), owner in fabric.desired.meter_owners.items():
         slot = (one - OURS.start) % SLOTS

@@ -14,7 +14,7 @@ from tests.support.simulation.flow_tables import BROADCAST, Frame
 from tests.support.simulation.physical_switch import SiteFabric
 from tests.support.simulation.strategies import topologies
 from vswitchctl.model.topology import Bridge, Topology, Uplink
-from vswitchctl.topology.graph.paths import pair, segment, wires
+from vswitchctl.topology.graph.paths import build_network_graph, pair, wires
 from vswitchctl.topology.graph.physical_lans import is_lan
 
 SLOW = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -63,7 +63,7 @@ def groups(topology: Topology, network: str) -> list[Group]:
             [end for end, at in attached.items() if at in part and topology.interface(end) is not None],
             sorted(filter(is_lan, part)),
         )
-        for part in nx.connected_components(segment(topology, network))
+        for part in nx.connected_components(build_network_graph(topology, network))
     ]
 
 

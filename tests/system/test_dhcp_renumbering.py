@@ -29,7 +29,7 @@ from tests.support.scenarios.service_isolation import (
 )
 from tests.support.traffic import frames
 from tests.support.traffic.dhcp_clients import RENEW, Dhcp6Client, dhcp4_message, lease_ipv4, resolve
-from vswitchctl.drivers.dnsmasq.instance import held
+from vswitchctl.drivers.dnsmasq.instance import lock_directory
 
 stack = reused
 
@@ -150,7 +150,7 @@ def test_dns_replies_reach_the_new_owner_of_an_address(stack: Stack, tmp_path: P
 def test_a_query_is_not_rejected_while_dnsmasq_restarts(stack: Stack, tmp_path: Path) -> None:
     service = apply_network(stack, tmp_path, acls=False)
     ask_service(SENDER, service)
-    with held(SERVICES):  # The keeper cannot start dnsmasq without this lock.
+    with lock_directory(SERVICES):  # The keeper cannot start dnsmasq without this lock.
         kill(*dnsmasq_pids())
         for family, address in ((socket.AF_INET, service.ip), (socket.AF_INET6, service.ip6)):
             with frames.socket_in(SENDER.namespace, family, socket.SOCK_DGRAM) as client:

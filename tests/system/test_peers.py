@@ -225,9 +225,9 @@ def test_each_wrong_certificate_is_refused_in_words(hosts: Pair, tmp_path: Path)
         "the remote host does not trust the CA that signed the certificate of this host": strange,
     }
     for said, issued in refusals.items():
-        certificates.place(second.pki, issued)
+        certificates.write_certificate_files(second.pki, issued)
         assert said in asks(second)
-    certificates.place(second.pki, certificates.issue(authority, "hv9"))
+    certificates.write_certificate_files(second.pki, certificates.issue(authority, "hv9"))
     told = first.call("flows", "--host", "hv2").stderr
     assert "this host rejected the certificate of the remote host: Hostname mismatch" in told
     log = (first.state_dir / "daemon.log").read_text()
@@ -235,7 +235,7 @@ def test_each_wrong_certificate_is_refused_in_words(hosts: Pair, tmp_path: Path)
     assert f"refused a connection from client 192.0.2.2: {reason}" in log
 
 
-def expired(authority: Directory) -> certificates.Issued:
+def expired(authority: Directory) -> certificates.IssuedCertificate:
     """As one that was issued two days ago, for a day."""
     now = certificates.datetime
 

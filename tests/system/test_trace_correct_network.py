@@ -13,7 +13,7 @@ from tests.support.daemon.stack import Stack, pings, run, running, until, until_
 from tests.support.daemon.traces import traced
 from tests.support.traffic.background_ping import pinging
 from vswitchctl.diagnostics.tracing.entry import find_sender
-from vswitchctl.diagnostics.tracing.hosts import names_of
+from vswitchctl.diagnostics.tracing.hosts import build_host_names
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -113,7 +113,7 @@ def test_a_packet_for_an_unresolved_next_hop_leaves_by_the_uplink(
     topology = Topology.model_validate(office.get("/topologies/office")["document"])
     bridges = map(BridgeView.model_validate, office.get("/bridges"))
     ports = map(PortView.model_validate, office.get("/ports"))
-    names = replace(names_of(bridges, ports), intent={"office": Stored(topology, 1, {})})
+    names = replace(build_host_names(bridges, ports), intent={"office": Stored(topology, 1, {})})
     source, appctl = find_sender(names, "open"), Unixctl(office.rundir)
     packet = Packet(
         {**addresses, "nw_ttl": "64", "dl_src": source.mac, "dl_dst": topology.gateway_mac("web")}

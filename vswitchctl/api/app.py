@@ -11,7 +11,7 @@ from starlette.routing import BaseRoute
 
 from vswitchctl import __version__
 from vswitchctl.api import problems
-from vswitchctl.api.dependencies import WAITING_CALLS
+from vswitchctl.api.dependencies import MAX_WAITING_THREADS
 from vswitchctl.api.fan_out import Alone, Peers
 from vswitchctl.api.host import Host
 from vswitchctl.api.host_proxy import Relay
@@ -50,7 +50,7 @@ from vswitchctl.api.tenant_scope import Scopes
 from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService
 
-NOUNS = (
+ROUTE_MODULES = (
     *(map, verify, topology_text, nodes, topologies, history, operations, hosts, flows, acls, inventory),
     objects,
     *(policy, vms, migrations, trace, connections, health, doctor, events, metrics, tokens),
@@ -61,14 +61,14 @@ NOUNS = (
 """
 
 ROUTES: tuple[BaseRoute, ...] = tuple(
-    route for router in (*(noun.router for noun in NOUNS), metrics.scrape) for route in router.routes
+    route for router in (*(noun.router for noun in ROUTE_MODULES), metrics.scrape) for route in router.routes
 )
 """All routes of the API.
 
 Several applications can share these routes, because a route gets its application from each request.
 """
 
-GZIP_MIN = 1024
+MIN_GZIP_BYTES = 1024
 """The minimum size in bytes of a reply that is compressed. A smaller reply is mostly headers."""
 
 GZIP_LEVEL = 1
@@ -109,7 +109,7 @@ def create_app(
     )
     app.state.host = host
     app.state.peers = peers or Alone()
-    app.state.waiting = CapacityLimiter(WAITING_CALLS)
+    app.state.waiting = CapacityLimiter(MAX_WAITING_THREADS)
     app.state.tokens = tokens
     app.state.scopes = Scopes()
     app.state.bells = Bells()
@@ -118,7 +118,7 @@ def create_app(
     app.add_middleware(IdempotencyKeys)
     app.add_middleware(BodyLimit)
     app.add_middleware(Guard, api=app, tokens=tokens, limits=limits or ApiLimits())
-    app.add_middleware(GZipMiddleware, minimum_size=GZIP_MIN, compresslevel=GZIP_LEVEL)
+    app.add_middleware(GZipMiddleware, minimum_size=MIN_GZIP_BYTES, compresslevel=GZIP_LEVEL)
     app.add_middleware(Page)
     app.add_middleware(CountRequests, requests=app.state.metrics.requests)
     app.add_middleware(HeadAsGet)

@@ -22,7 +22,7 @@ from vswitchctl.pki.tokens import TokenService
 
 PREFIX = "/api/v1"
 
-WAITING_CALLS = 256
+MAX_WAITING_THREADS = 256
 """The maximum number of threads for requests that wait, for example for an operation to end.
 
 Waiting requests have a separate limit so that a thread is always available for short requests.
@@ -55,19 +55,19 @@ async def confirm(request: Request) -> None:
         )
 
 
-async def _tenant(request: Request) -> TenantScope | None:
+async def _get_tenant_scope(request: Request) -> TenantScope | None:
     tenant = caller_of(request).tenant
     return None if tenant is None else TenantScope(request.app.state.host, tenant, request.app.state.scopes)
 
 
-TenantDep = Annotated[TenantScope | None, Depends(_tenant)]
+TenantDep = Annotated[TenantScope | None, Depends(_get_tenant_scope)]
 """A dependency that provides the objects that the caller's tenant may see.
 
 The value is None if the caller is not restricted to a tenant.
 """
 
 
-async def _host(request: Request) -> Host:
+async def _get_host(request: Request) -> Host:
     """Return the services of this host's daemon.
 
     Raise Forbidden if the caller is restricted to a tenant and the route does not filter its reply by tenant.
@@ -79,33 +79,33 @@ async def _host(request: Request) -> Host:
     return host
 
 
-HostDep = Annotated[Host, Depends(_host)]
+HostDep = Annotated[Host, Depends(_get_host)]
 """A dependency that provides the services of this host's daemon."""
 
 
-async def _inventory(request: Request, tenant: TenantDep) -> ObservedService | TenantScope:
+async def _get_inventory(request: Request, tenant: TenantDep) -> ObservedService | TenantScope:
     inventory: ObservedService = request.app.state.host.inventory
     return tenant or inventory
 
 
-InventoryDep = Annotated[ObservedService | TenantScope, Depends(_inventory)]
+InventoryDep = Annotated[ObservedService | TenantScope, Depends(_get_inventory)]
 """A dependency that provides the topologies and objects that the caller is allowed to see."""
 
 
-async def _tokens(request: Request) -> TokenService:
+async def _get_token_service(request: Request) -> TokenService:
     tokens: TokenService = request.app.state.tokens
     return tokens
 
 
-TokensDep = Annotated[TokenService, Depends(_tokens)]
+TokensDep = Annotated[TokenService, Depends(_get_token_service)]
 
 
-async def _waiting(request: Request) -> CapacityLimiter:
+async def _get_thread_limiter(request: Request) -> CapacityLimiter:
     limiter: CapacityLimiter = request.app.state.waiting
     return limiter
 
 
-WaitingDep = Annotated[CapacityLimiter, Depends(_waiting)]
+WaitingDep = Annotated[CapacityLimiter, Depends(_get_thread_limiter)]
 
 
 async def in_thread(limiter: CapacityLimiter, call: Callable[[], T]) -> T:

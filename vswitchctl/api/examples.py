@@ -91,7 +91,7 @@ SOURCES: Final = {"topology": "web.yaml:1", "nodes/web1": "web.yaml:7", "acls/we
 
 DOCUMENT: Final = Topology.model_validate(TOPOLOGY)
 
-FAILED: Final = nouns.DocumentFindingView(
+VALIDATION_ERROR: Final = nouns.DocumentFindingView(
     severity="error", file="web.yaml", line=10, path="nodes.web1.interfaces.eth0.network",
     message="unknown network 'red-wb'", remedy="did you mean 'red-web'?",
 )  # fmt: skip
@@ -117,10 +117,10 @@ HOP: Final = trace.Hop(
     words="TCP over IPv4, to port 443 → then commit_to", entity="web/acls/web", rule=1, source="web.yaml:19",
 )  # fmt: skip
 
-ENDS: Final = connections.EndsView(
+ORIGINAL_TUPLE: Final = connections.EndsView(
     source="10.1.0.21", destination="10.1.0.11", source_port=40000, destination_port=443
 )
-ANSWER: Final = connections.EndsView(
+REPLY_TUPLE: Final = connections.EndsView(
     source="10.1.0.11", destination="10.1.0.21", source_port=443, destination_port=40000
 )
 
@@ -164,7 +164,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         ),
     ),
     nouns.TopologyText(text="name: web\ntenants: {red: {}}\n", file="web.yaml"),
-    nouns.ReadTopology(document=None, findings=(FAILED,)),
+    nouns.ReadTopology(document=None, findings=(VALIDATION_ERROR,)),
     PlanView(
         topology=NAME, generation=6, changes=(CHANGE,),
         flows=(FlowCount(bridge="br-web", add=24, change=2),),
@@ -188,7 +188,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         total=5, step="done", seconds=0.21,
     ),
     nouns.ValidationView(
-        valid=False, findings=(FAILED,), acls=(nouns.AclCostView(acl="web", rules=(2,), flows=2),)
+        valid=False, findings=(VALIDATION_ERROR,), acls=(nouns.AclCostView(acl="web", rules=(2,), flows=2),)
     ),
     nouns.GenerationView(
         topology=NAME, generation=7, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), kind="policy",
@@ -314,8 +314,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     ),
     connections.ConnectionView(
         topology=NAME, tenant="red", network="red-web", entity="interfaces/web1:eth0", interface="web1:eth0",
-        direction="in", protocol="tcp", original=ENDS, reply=ANSWER, state="ESTABLISHED", timeout=86390,
-        zone=1, mark=0, acls=("web",), source="web.yaml:11",
+        direction="in", protocol="tcp", original=ORIGINAL_TUPLE, reply=REPLY_TUPLE, state="ESTABLISHED",
+        timeout=86390, zone=1, mark=0, acls=("web",), source="web.yaml:11",
     ),
     connections.FlushView(flushed=1),
     connections.MeterView(
@@ -366,7 +366,7 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
     Problem(
         type="urn:vswitchctl:problem:invalid-topology", title="invalid topology", status=422,
         detail="the topology was not applied, because the document has 1 error",
-        findings=(FAILED.model_dump(mode="json"),),
+        findings=(VALIDATION_ERROR.model_dump(mode="json"),),
     ),
 )  # fmt: skip
 

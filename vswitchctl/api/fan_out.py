@@ -19,14 +19,14 @@ from fastapi import Depends, Request
 from pydantic import ValidationError
 
 from vswitchctl.api.dependencies import caller_of
-from vswitchctl.cluster.api_errors import UNREACHABLE, Reply
+from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER, Reply
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
-from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.views.common import Counted, OnHost, View
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 
-HEADER: Final = {
+UNREACHABLE_HEADER_SCHEMA: Final = {
     "description": (
         'The hosts whose data is missing from the list, each with a reason. Example: `"hv2";reason="the '
         'request timed out"`.'
@@ -34,7 +34,7 @@ HEADER: Final = {
     "schema": {"type": "string"},
 }
 
-SILENCE: Final = scaled(30.0)
+PEER_REPLY_TIMEOUT: Final = scaled(30.0)
 """The timeout in seconds for another host's reply.
 
 If the request has a parameter such as `wait`, the value of that parameter is added to the timeout.
@@ -58,21 +58,21 @@ class Peers(Protocol):
         """
 
     def ask_all(
-        self, question: Question, hosts: Collection[str] | None = None
+        self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
         """Start a request to each host in `hosts`, or by default to all other hosts.
 
         Raise Unreachable if the list of hosts cannot be read from the intent database.
         """
 
-    def ask(self, host: str, question: Question) -> Reply:
+    def ask(self, host: str, question: PeerRequest) -> Reply:
         """Send a request to one host, and return the reply.
 
         Raise NotFound if the host is unknown, and Unreachable if the host does not reply. If the host's
         daemon refuses the request, raise the error that the daemon returned.
         """
 
-    def open(self, host: str, question: Question) -> httpx.Response:
+    def open(self, host: str, question: PeerRequest) -> httpx.Response:
         """Send a request to one host, and return the reply as a stream.
 
         Raise NotFound if the host is unknown, and Unreachable if the host does not reply.
@@ -88,16 +88,16 @@ class Alone:
         return {}
 
     def ask_all(
-        self, question: Question, hosts: Collection[str] | None = None
+        self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
         return {}
 
-    def ask(self, host: str, question: Question) -> Reply:
+    def ask(self, host: str, question: PeerRequest) -> Reply:
         raise NotFound(
             f"unknown host '{host}'", "omit the host name, because this daemon knows no other hosts"
         )
 
-    def open(self, host: str, question: Question) -> httpx.Response:
+    def open(self, host: str, question: PeerRequest) -> httpx.Response:
         raise NotFound(
             f"unknown host '{host}'", "omit the host name, because this daemon knows no other hosts"
         )
@@ -108,12 +108,15 @@ def peers_of(request: Request) -> Peers:
     return peers
 
 
-def question_of(request: Request, *but: str) -> Question:
+def question_of(request: Request, *but: str) -> PeerRequest:
     """Copy a request for sending to another host, without the query parameters named in `but`."""
     query = tuple(pair for pair in request.query_params.multi_items() if pair[0] not in but)
     tenant = caller_of(request).tenant
-    return Question(
-        request.url.path, query, tenant="" if tenant is None else str(tenant), seconds=SILENCE + waits(query)
+    return PeerRequest(
+        request.url.path,
+        query,
+        tenant="" if tenant is None else str(tenant),
+        seconds=PEER_REPLY_TIMEOUT + waits(query),
     )
 
 
@@ -131,11 +134,11 @@ def is_of_one(request: Request) -> bool:
     return bool(caller_of(request).host) or "host" in request.query_params
 
 
-async def _everywhere(request: Request) -> bool:
+async def _covers_all_hosts(request: Request) -> bool:
     return not is_of_one(request)
 
 
-EverywhereDep = Annotated[bool, Depends(_everywhere)]
+EverywhereDep = Annotated[bool, Depends(_covers_all_hosts)]
 """A dependency that is true if the request covers all hosts instead of a single host."""
 
 
@@ -243,13 +246,15 @@ def unreachable(missing: Mapping[str, str], request: Request) -> dict[str, str]:
     if not missing:
         return {}
     entries = (
-        _text(host) if caller_of(request).tenant is not None else f"{_text(host)};reason={_text(reason)}"
+        _quote_header_string(host)
+        if caller_of(request).tenant is not None
+        else f"{_quote_header_string(host)};reason={_quote_header_string(reason)}"
         for host, reason in missing.items()
     )
-    return {UNREACHABLE: ", ".join(entries)}
+    return {UNREACHABLE_HOSTS_HEADER: ", ".join(entries)}
 
 
-def _text(text: str) -> str:
+def _quote_header_string(text: str) -> str:
     """Quote a text as a string for a structured HTTP header (RFC 9651 section 3.3.3).
 
     Such a string contains only printable ASCII characters, and uses the same escapes as JSON.

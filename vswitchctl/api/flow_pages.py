@@ -16,14 +16,14 @@ from typing import NamedTuple
 from fastapi import Request
 
 from vswitchctl.api.fan_out import is_of_one, outcome, peers_of, question_of, settled
-from vswitchctl.api.pagination import PAGE_MAX, decoded, encoded, strange
+from vswitchctl.api.pagination import MAX_PAGE_SIZE, decoded, encoded, strange
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import RetryableError, UserError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.flow_query import FlowPlace, FlowQuery, FlowSort
 from vswitchctl.model.views.flows import FlowView
 
-RANKS: dict[FlowSort, Callable[[FlowView], float]] = {
+SORT_KEYS: dict[FlowSort, Callable[[FlowView], float]] = {
     "packets": lambda view: -view.packets,
     "bytes": lambda view: -view.bytes,
     "rate": lambda view: -(view.packets_per_second or 0.0),
@@ -32,7 +32,7 @@ RANKS: dict[FlowSort, Callable[[FlowView], float]] = {
 """The key function for each sort order, used to merge the sorted flow lists of several hosts."""
 
 
-Own = Callable[[FlowQuery], Iterator[FlowView]]
+LocalFlowReader = Callable[[FlowQuery], Iterator[FlowView]]
 
 
 class Cursor(NamedTuple):
@@ -58,47 +58,49 @@ class Flows:
     missing: Mapping[str, str] = field(default_factory=dict)
 
 
-def flows_of_hosts(request: Request, own: Own, query: FlowQuery, after: Cursor | None) -> Flows:
+def flows_of_hosts(request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None) -> Flows:
     """Query the flows of all hosts that the request covers, starting at the cursor `after`.
 
     `own` is the function that reads the flows of the local host. This function passes on the errors of `own`
     and `settled`.
     """
-    return _Hosts(request, own, query, after).flows()
+    return _FlowFanOut(request, own, query, after).flows()
 
 
-class _Hosts:
+class _FlowFanOut:
     """Runs one flow query on all hosts and combines the results."""
 
-    def __init__(self, request: Request, own: Own, query: FlowQuery, after: Cursor | None) -> None:
+    def __init__(
+        self, request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None
+    ) -> None:
         self._peers = peers_of(request)
         self._flows = own
         self._after = after
         self._query = query
-        self._paged = query.limit is not None and query.limit <= PAGE_MAX and query.sort == "table"
+        self._paged = query.limit is not None and query.limit <= MAX_PAGE_SIZE and query.sort == "table"
         peer_request = question_of(request, "cursor", "fields", "format", "limit", "sort")
         self._question = replace(peer_request, query=(*peer_request.query, ("sort", query.sort)))
-        self._alone = is_of_one(request)
+        self._is_single_host = is_of_one(request)
 
     def flows(self) -> Flows:
-        replies = self._ask()
+        replies = self._query_peers()
         parts = {host: outcome(partial(_flows, reply)) for host, reply in replies.items()}
         if self._after is None or self._after.host <= self._peers.host:
-            parts[self._peers.host] = outcome(lambda: self._own(self._query.limit))
+            parts[self._peers.host] = outcome(lambda: self._read_local_flows(self._query.limit))
         flows_by_host, missing = settled(parts, self._peers.host) if parts else ({}, {})
         if self._paged:
-            page, cursor = self._page(flows_by_host)
+            page, cursor = self._fill_page(flows_by_host)
             return Flows(iter(page), cursor, missing)
         streams = [part.views for part in flows_by_host.values()]
-        rank = RANKS.get(self._query.sort)
+        rank = SORT_KEYS.get(self._query.sort)
         views: Iterator[FlowView] = (
             chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
         )
         return Flows(islice(views, self._query.limit), None, missing)
 
-    def _ask(self) -> Mapping[str, Future[Reply]]:
+    def _query_peers(self) -> Mapping[str, Future[Reply]]:
         """Send the flow query to the other hosts, skipping hosts that earlier pages fully covered."""
-        if self._alone:
+        if self._is_single_host:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
         if self._after is None:
@@ -109,14 +111,14 @@ class _Hosts:
             replies |= self._peers.ask_all(self._asked(cursor_host, self._query.limit), [cursor_host])
         return replies
 
-    def _asked(self, host: str, limit: int | None) -> Question:
+    def _asked(self, host: str, limit: int | None) -> PeerRequest:
         """Build the flow request for a host. Include the cursor if the page begins on that host."""
         extra_parameters = [("limit", str(limit))] if limit is not None else []
         if self._after is not None and self._after.host == host:
             extra_parameters.append(("cursor", cursor_of(*self._after)))
         return replace(self._question, query=(*self._question.query, *extra_parameters))
 
-    def _own(self, limit: int | None) -> Flows:
+    def _read_local_flows(self, limit: int | None) -> Flows:
         """Return up to `limit` flows of the local host."""
         starts_locally = self._after is not None and self._after.host == self._peers.host
         query = replace(
@@ -130,19 +132,19 @@ class _Hosts:
             iter(views[:limit]), cursor_of(self._peers.host, views[limit - 1].place) if has_more else None
         )
 
-    def _page(self, there: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
+    def _fill_page(self, there: Mapping[str, Flows]) -> tuple[list[FlowView], str | None]:
         """Fill one page with flows, host by host, and return the page and the cursor of the next page."""
         page: list[FlowView] = []
         for host, part in there.items():
             views, cursor, remaining = list(part.views), part.cursor, (self._query.limit or 0) - len(page)
             if len(views) > remaining:
-                views, cursor = self._again(host, remaining)
+                views, cursor = self._query_again(host, remaining)
             page += views
             if cursor is not None:
                 return page, cursor
         return page, None
 
-    def _again(self, host: str, limit: int) -> tuple[list[FlowView], str | None]:
+    def _query_again(self, host: str, limit: int) -> tuple[list[FlowView], str | None]:
         """Query a host again with a smaller limit, so that its flows fit into the rest of the page.
 
         Truncating the first reply would not work, because only that host can create the cursor of the next
@@ -151,7 +153,7 @@ class _Hosts:
         if limit == 0:
             return [], cursor_of(host, None)
         if host == self._peers.host:
-            part = self._own(limit)
+            part = self._read_local_flows(limit)
         else:
             try:
                 part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])

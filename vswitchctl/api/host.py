@@ -32,7 +32,7 @@ from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import is_switch_stopped
 from vswitchctl.pipeline.app import App
-from vswitchctl.planning.cluster_progress import Everywhere
+from vswitchctl.planning.cluster_progress import ClusterOperations
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.progress import Operations
 from vswitchctl.planning.writer import TopologyWriter
@@ -81,7 +81,7 @@ class Host:
         self.acl_log = acl_log
         self._doctor, self._loop = doctor, loop
         running = Operations(loop, acl_log.journal)
-        self.operations = Everywhere(name, running, store)
+        self.operations = ClusterOperations(name, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
         self.vms = VmService(local_store, loop)
         self.migration = MigrationStarter(

@@ -17,19 +17,19 @@ from starlette.responses import StreamingResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from vswitchctl.api.dependencies import in_thread
-from vswitchctl.api.fan_out import SILENCE, Peers, waits
+from vswitchctl.api.fan_out import PEER_REPLY_TIMEOUT, Peers, waits
 from vswitchctl.api.problems import http_problem, problem_of, problem_response
 from vswitchctl.api.roles import Call
 from vswitchctl.errors import Forbidden, NotFound, VswitchctlError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.tokens import Caller, Role
 
-HERE = "."
+LOCAL_HOST_ALIAS = "."
 
-ASKED = ("accept", "accept-encoding", "content-type", "if-none-match", "last-event-id")
+FORWARDED_REQUEST_HEADERS = ("accept", "accept-encoding", "content-type", "if-none-match", "last-event-id")
 """The request headers that the proxy forwards to the other host."""
 
-ANSWERED = (
+FORWARDED_REPLY_HEADERS = (
     *("content-type", "content-encoding", "cache-control", "etag", "last-modified", "link", "vary"),
     *("retry-after", "allow"),
 )
@@ -50,11 +50,11 @@ class Relay:
             await self._app(scope, receive, send)
             return
         try:
-            if host in (HERE, self._peers.host):
+            if host in (LOCAL_HOST_ALIAS, self._peers.host):
                 responder = self._app
             else:
-                self._check(host, scope["state"]["caller"], scope["state"]["call"])
-                responder = await self._ask(host, tuple(query), Request(scope, receive))
+                self._check_forwardable(host, scope["state"]["caller"], scope["state"]["call"])
+                responder = await self._forward(host, tuple(query), Request(scope, receive))
         except VswitchctlError as error:
             responder = problem_response(problem_of(error), {"Retry-After": "1"} if error.retryable else None)
         except HTTPException as error:  # The request body exceeds the size limit.
@@ -63,7 +63,7 @@ class Relay:
             return
         await responder(scope, receive, send)
 
-    def _check(self, host: str, caller: Caller, call: Call) -> None:
+    def _check_forwardable(self, host: str, caller: Caller, call: Call) -> None:
         """Check that a request may be forwarded to another host.
 
         Raise NotFound if the request already comes from another daemon. Raise Forbidden if the request needs
@@ -83,16 +83,20 @@ class Relay:
                 f"send the request directly to the daemon of host '{host}'",
             )
 
-    async def _ask(self, host: str, query: tuple[tuple[str, str], ...], request: Request) -> ASGIApp:
+    async def _forward(self, host: str, query: tuple[tuple[str, str], ...], request: Request) -> ASGIApp:
         """Forward a request to another host, and return a response that streams the host's reply.
 
         Raise NotFound if the host is unknown, and Unreachable if the host does not reply.
         """
         caller: Caller = request.scope["state"]["caller"]
-        headers = {"accept": "*/*", "accept-encoding": "identity", **_chosen(request.headers, ASKED)}
-        peer_request = Question(
+        headers = {
+            "accept": "*/*",
+            "accept-encoding": "identity",
+            **_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
+        }
+        peer_request = PeerRequest(
             request.url.path, query, request.method, headers, await request.body(),
-            "" if caller.tenant is None else str(caller.tenant), SILENCE + waits(query),
+            "" if caller.tenant is None else str(caller.tenant), PEER_REPLY_TIMEOUT + waits(query),
         )  # fmt: skip
         waiting = request.scope["app"].state.waiting
         response = await in_thread(waiting, partial(self._peers.open, host, peer_request))
@@ -105,8 +109,10 @@ class Relay:
             finally:
                 response.close()
 
-        return StreamingResponse(pieces(), response.status_code, _chosen(response.headers, ANSWERED))
+        return StreamingResponse(
+            pieces(), response.status_code, _select_headers(response.headers, FORWARDED_REPLY_HEADERS)
+        )
 
 
-def _chosen(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
+def _select_headers(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
     return {name: headers[name] for name in names if name in headers}

@@ -13,10 +13,10 @@ from fastapi import APIRouter, Depends
 from fastapi.routing import APIRoute
 
 from vswitchctl.api.dependencies import PREFIX, confirm
-from vswitchctl.api.pagination import LINK, listed
+from vswitchctl.api.pagination import LINK_HEADER_SCHEMA, listed
 from vswitchctl.model.views.common import Problem
 
-PROBLEMS: Final[dict[int | str, dict[str, Any]]] = {
+PROBLEM_RESPONSES: Final[dict[int | str, dict[str, Any]]] = {
     "default": {"model": Problem, "description": "An error, described as an RFC 9457 problem document."}
 }
 
@@ -39,7 +39,7 @@ def operation_id(route: APIRoute) -> str:
     if "GET" not in (route.methods or ()):
         return route.name
     content = route.responses.get(200, {})
-    is_list = LINK in content.get("headers", {}).values()
+    is_list = LINK_HEADER_SCHEMA in content.get("headers", {}).values()
     return f"{'list' if is_list else 'get'}_{route.name}"
 
 
@@ -53,7 +53,7 @@ def noun_router(tag: str = "", prefix: str = "", *, below: str = PREFIX) -> APIR
         prefix=below + prefix,
         tags=[tag] if tag else None,
         dependencies=[Depends(confirm)],
-        responses=PROBLEMS,
+        responses=PROBLEM_RESPONSES,
         route_class=NounRoute,
         generate_unique_id_function=operation_id,
     )

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from vswitchctl.api.dependencies import PREFIX
-from vswitchctl.api.http.idempotency import ASKING, HEADER, LONGEST
+from vswitchctl.api.http.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH, READ_ONLY_POST_SUFFIXES
 from vswitchctl.api.pagination import NDJSON
 from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.api.roles import Calls
@@ -49,7 +49,7 @@ TAGS: Final = {
     "tokens": "API tokens, which authenticate requests over TCP.",
 }
 
-STATUSES: Final = {
+ERROR_DESCRIPTIONS: Final = {
     400: "The daemon cannot carry out the request. The field `detail` gives the reason.",
     404: "The requested object does not exist.",
     409: (
@@ -68,19 +68,19 @@ STATUSES: Final = {
 }
 """The description of each HTTP error status. The body of each error is a problem document."""
 
-KEY: Final = {
-    "name": HEADER,
+IDEMPOTENCY_KEY_PARAMETER: Final = {
+    "name": IDEMPOTENCY_HEADER,
     "in": "header",
     "required": False,
     "description": (
         "A unique key that makes the request safe to retry. If you repeat a request with the same key, the "
         "daemon does not execute the request again and returns the same operation."
     ),
-    "schema": {"type": "string", "minLength": 1, "maxLength": LONGEST},
+    "schema": {"type": "string", "minLength": 1, "maxLength": MAX_KEY_LENGTH},
 }
 
 
-HOST: Final = {
+HOST_PARAMETER: Final = {
     "name": "host",
     "in": "query",
     "required": False,
@@ -113,22 +113,22 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
     from vswitchctl.api.examples import EXAMPLES
 
     responses = document["components"].setdefault("responses", {})
-    for status, text in STATUSES.items():
-        responses[_name(status)] = {
+    for status, text in ERROR_DESCRIPTIONS.items():
+        responses[_response_name(status)] = {
             "description": text,
             "content": {MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
         }
     for path, method, operation in _operations(document):
         default = operation["responses"]["default"]["content"]
         default[MEDIA_TYPE] = default.pop("application/json")
-        for status in _statuses(path, method, operation):
+        for status in _error_statuses(path, method, operation):
             operation["responses"].setdefault(
-                str(status), {"$ref": f"#/components/responses/{_name(status)}"}
+                str(status), {"$ref": f"#/components/responses/{_response_name(status)}"}
             )
-        _drop_models_of_lines(operation)
-        if method != "get" and not path.endswith(ASKING):
-            operation.setdefault("parameters", []).append(KEY)
-        _show(operation, EXAMPLES)
+        _drop_json_from_stream(operation)
+        if method != "get" and not path.endswith(READ_ONLY_POST_SUFFIXES):
+            operation.setdefault("parameters", []).append(IDEMPOTENCY_KEY_PARAMETER)
+        _add_examples(operation, EXAMPLES)
     _describe_access(document, calls)
     for name, schema in document["components"]["schemas"].items():
         example = EXAMPLES.get(name.partition("-")[0])
@@ -158,8 +158,8 @@ def _describe_access(document: dict[str, Any], calls: Calls) -> None:
             operation["security"] = [{SCHEME: [call.role.value]}]
             operation["x-tenants"] = call.access.tenants
             if call.role is Role.VIEWER and call.path.startswith(PREFIX):
-                operation.setdefault("parameters", []).append(HOST)
-                missing = {"$ref": f"#/components/responses/{_name(HTTPStatus.NOT_FOUND)}"}
+                operation.setdefault("parameters", []).append(HOST_PARAMETER)
+                missing = {"$ref": f"#/components/responses/{_response_name(HTTPStatus.NOT_FOUND)}"}
                 operation["responses"].setdefault(str(HTTPStatus.NOT_FOUND.value), missing)
             for status, description in REFUSALS.items():
                 operation["responses"].setdefault(status, {"description": description, **problem})
@@ -171,15 +171,15 @@ def _operations(document: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, 
             yield path, method, operation
 
 
-def _name(status: int) -> str:
+def _response_name(status: int) -> str:
     return HTTPStatus(status).phrase.title().replace(" ", "").replace("-", "")
 
 
-def _statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int]:
+def _error_statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int]:
     """Yield the HTTP error statuses that an API operation can return."""
     parameters = {parameter["name"] for parameter in operation.get("parameters", ())}
     yield from (400, 422, 500, 503)
-    if "{" in path or "topology" in parameters or path.endswith(ASKING):
+    if "{" in path or "topology" in parameters or path.endswith(READ_ONLY_POST_SUFFIXES):
         yield 404
     if method != "get":
         yield from (409, 413)
@@ -189,7 +189,7 @@ def _statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int
         yield 502
 
 
-def _drop_models_of_lines(operation: dict[str, Any]) -> None:
+def _drop_json_from_stream(operation: dict[str, Any]) -> None:
     """Remove the application/json reply type from an operation that only streams NDJSON.
 
     FastAPI adds that type automatically, with the schema of a single NDJSON line.
@@ -200,7 +200,7 @@ def _drop_models_of_lines(operation: dict[str, Any]) -> None:
         del content["application/json"]
 
 
-def _show(operation: dict[str, Any], examples: Mapping[str, Any]) -> None:
+def _add_examples(operation: dict[str, Any], examples: Mapping[str, Any]) -> None:
     """Add examples to request bodies and responses."""
     bodies = [operation.get("requestBody", {})]
     bodies += [
@@ -208,13 +208,13 @@ def _show(operation: dict[str, Any], examples: Mapping[str, Any]) -> None:
     ]
     for body in bodies:
         for media_type, content in body.get("content", {}).items():
-            example = _example(content.get("schema", {}), examples)
+            example = _find_example(content.get("schema", {}), examples)
             if example is not None and media_type.endswith("json"):
                 content.setdefault("example", example)
 
 
-def _example(schema: dict[str, Any], examples: Mapping[str, Any]) -> Any:
+def _find_example(schema: dict[str, Any], examples: Mapping[str, Any]) -> Any:
     if "$ref" in schema:
         return examples.get(schema["$ref"].rpartition("/")[2].partition("-")[0])
-    item = _example(schema["items"], examples) if "items" in schema else None
+    item = _find_example(schema["items"], examples) if "items" in schema else None
     return None if item is None else [item]

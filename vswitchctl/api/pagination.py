@@ -25,15 +25,15 @@ from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep
 from vswitchctl.api.dependencies import in_thread as thread
-from vswitchctl.api.fan_out import HEADER, Elsewhere, unreachable
+from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
-from vswitchctl.cluster.api_errors import UNREACHABLE
+from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
 from vswitchctl.model.views.common import OnHost, View
 
 NDJSON: Final = "application/x-ndjson"
 
-PAGE_MAX: Final = 10_000
+MAX_PAGE_SIZE: Final = 10_000
 """The maximum number of items on a page. To get more items, stream the list without pagination."""
 
 NAMING: Final = frozenset(
@@ -63,7 +63,7 @@ FILTERS: Final = {
     "tenant": "Return only the objects of this tenant.",
 }
 
-CHUNK: Final = 64 * 1024
+CHUNK_SIZE: Final = 64 * 1024
 """The approximate size in bytes of each chunk of a streamed list."""
 
 AT_ONCE: Final = 200
@@ -72,7 +72,7 @@ AT_ONCE: Final = 200
 Streaming would be slower for such a short list.
 """
 
-LINK: Final = {
+LINK_HEADER_SCHEMA: Final = {
     "description": (
         'The URL of the next page, if a next page exists, in the form `<...>; rel="next"` (RFC 8288).'
     ),
@@ -80,7 +80,7 @@ LINK: Final = {
 }
 
 
-Own = Callable[[], Sequence[View]]
+LocalViewReader = Callable[[], Sequence[View]]
 """A function that returns the list items of the local host, or raises an error."""
 
 
@@ -94,7 +94,7 @@ async def _page(
         int | None,
         Query(
             ge=1,
-            le=PAGE_MAX,
+            le=MAX_PAGE_SIZE,
             description="The maximum number of items to return. The `Link` header points to the next page.",
         ),
     ] = None,
@@ -127,10 +127,13 @@ def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any],
         setattr(endpoint, FOR_TENANTS, _takes_tenant(signature))
         return endpoint, {}
     item = {"$ref": f"#/components/schemas/{view.__name__}"}
-    headers = {"Link": LINK, **({UNREACHABLE: HEADER} if issubclass(view, OnHost) else {})}
+    headers = {
+        "Link": LINK_HEADER_SCHEMA,
+        **({UNREACHABLE_HOSTS_HEADER: UNREACHABLE_HEADER_SCHEMA} if issubclass(view, OnHost) else {}),
+    }
     ok = {"description": "The requested list.", "headers": headers, "content": {NDJSON: {"schema": item}}}
     route_options = {"response_model": tuple[view, ...], "responses": {200: ok}}  # type: ignore[valid-type]
-    return _endpoint(path, endpoint, signature, view), route_options
+    return _wrap_list_handler(path, endpoint, signature, view), route_options
 
 
 def _takes_tenant(signature: inspect.Signature) -> bool:
@@ -148,7 +151,7 @@ def _view_of(signature: inspect.Signature) -> type[View] | None:
     return item_type if isinstance(item_type, type) and issubclass(item_type, View) else None
 
 
-def _endpoint(
+def _wrap_list_handler(
     path: str, endpoint: Callable[..., Any], signature: inspect.Signature, view: type[View]
 ) -> Callable[..., Any]:
     """Wrap a route handler so that it accepts the pagination and filter parameters of a list.
@@ -169,7 +172,7 @@ def _endpoint(
             name: given[f"list_{name}"] for name in filters if given[f"list_{name}"] is not None
         }
         views, missing = others.with_own(own)
-        response = _answer(
+        response = _build_list_reply(
             given["list_request"], given["list_scope"], given["list_page"], active_filters, view, views
         )
         response.headers.update(unreachable(missing, given["list_request"]))
@@ -198,7 +201,7 @@ def _endpoint(
     async def in_loop(**given: Any) -> Response:
         request: Request = given["list_request"]
         others = await thread(request.app.state.waiting, lambda: Elsewhere(request, view))
-        read_local = await _outcome(endpoint(**own(given)))
+        read_local = await _capture_result(endpoint(**own(given)))
         return await thread(request.app.state.waiting, lambda: answer(given, others, read_local))
 
     wrapped: Any = in_loop if is_async else in_thread
@@ -206,14 +209,14 @@ def _endpoint(
     wrapped.__signature__ = signature.replace(
         parameters=[
             *(p.replace(kind=p.KEYWORD_ONLY) for p in signature.parameters.values()),
-            *_more(filters),
+            *_list_parameters(filters),
         ],
         return_annotation=Response,
     )
     return wrapped  # type: ignore[no-any-return]
 
 
-async def _outcome(views: Awaitable[Sequence[View]]) -> Own:
+async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
     try:
         result = await views
     except VswitchctlError as error:
@@ -229,12 +232,14 @@ async def _outcome(views: Awaitable[Sequence[View]]) -> Own:
 def _filters(view: type[View]) -> list[str]:
     """Return the filters that apply to a list, based on the fields of its items and nested items."""
     nested_fields = [
-        field_name for nested_type in _held(view).values() for field_name in nested_type.model_fields
+        field_name
+        for nested_type in _nested_view_types(view).values()
+        for field_name in nested_type.model_fields
     ]
     return [name for name in FILTERS if name in view.model_fields or name in nested_fields]
 
 
-def _held(view: type[View]) -> dict[str, type[View]]:
+def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
     """Return the item class of each field of `view` that holds a tuple of nested views."""
     arguments = {name: get_args(field.annotation) for name, field in view.model_fields.items()}
     return {
@@ -244,7 +249,7 @@ def _held(view: type[View]) -> dict[str, type[View]]:
     }
 
 
-def _is_of(one: View, name: str, value: str) -> bool:
+def _matches_filter(one: View, name: str, value: str) -> bool:
     """Return whether a list item, or an item nested in it, matches the filter `name=value`.
 
     A tenant may be given as TOPOLOGY/NAME.
@@ -254,10 +259,14 @@ def _is_of(one: View, name: str, value: str) -> bool:
         return value == field_value or (
             name == "tenant" and value == f"{getattr(one, 'topology', '')}/{field_value}"
         )
-    return any(_is_of(nested, name, value) for field in _held(type(one)) for nested in getattr(one, field))
+    return any(
+        _matches_filter(nested, name, value)
+        for field in _nested_view_types(type(one))
+        for nested in getattr(one, field)
+    )
 
 
-def _more(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
+def _list_parameters(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
     def parameter(name: str, annotation: Any, default: Any = inspect.Parameter.empty) -> inspect.Parameter:
         kind = inspect.Parameter.KEYWORD_ONLY
         return inspect.Parameter(name, kind, annotation=annotation, default=default)
@@ -270,7 +279,7 @@ def _more(filters: Iterable[str]) -> Iterator[inspect.Parameter]:
         yield parameter(f"list_{name}", Annotated[str | None, query], None)
 
 
-def _answer(
+def _build_list_reply(
     request: Request,
     tenant: TenantScope | None,
     page: Page,
@@ -278,7 +287,9 @@ def _answer(
     view: type[View],
     views: Sequence[View],
 ) -> Response:
-    items = [item for item in views if all(_is_of(item, name, value) for name, value in chosen.items())]
+    items = [
+        item for item in views if all(_matches_filter(item, name, value) for name, value in chosen.items())
+    ]
     if not items and "topology" in chosen:
         inventory = tenant or request.app.state.host.inventory
         # Raise NotFound for an unknown topology, because an empty list would be misleading.
@@ -305,13 +316,13 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
     """
 
     def key(one: View) -> tuple[Any, ...]:
-        return tuple(_rank(getattr(one, name)) for name in names)
+        return tuple(_sort_key(getattr(one, name)) for name in names)
 
     ordered = sorted(views, key=key)
     first = 0
     if page.cursor is not None:
         *values, returned_count = decoded(page.cursor, [object] * len(names) + [int])
-        after = tuple(map(_rank, values))
+        after = tuple(map(_sort_key, values))
         equal_indexes = [number for number, item in enumerate(ordered) if key(item) == after]
         later_indexes = (number for number, item in enumerate(ordered) if key(item) > after)
         first = (equal_indexes[returned_count:] or [next(later_indexes, len(ordered))])[0]
@@ -323,7 +334,7 @@ def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[li
     return items, encoded([*(getattr(items[-1], name) for name in names), equal_count])
 
 
-def _rank(value: Any) -> tuple[int, int | float, str]:
+def _sort_key(value: Any) -> tuple[int, int | float, str]:
     """Return a sort key that puts None first, then numbers, and then all other values as text."""
     if value is None:
         return 0, 0, ""
@@ -392,7 +403,7 @@ def chunks(pieces: Iterable[str]) -> Iterator[str]:
     for piece in pieces:
         buffer.append(piece)
         size += len(piece)
-        if size >= CHUNK:
+        if size >= CHUNK_SIZE:
             yield "".join(buffer)
             buffer, size = [], 0
     yield "".join(buffer)

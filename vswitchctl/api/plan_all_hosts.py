@@ -11,12 +11,12 @@ from pydantic import BaseModel
 
 from vswitchctl.api.dependencies import caller_of
 from vswitchctl.api.fan_out import Peers, is_of_one, outcome, parsed, peers_of, question_of
-from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, split_text
+from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 
-JSON = {"content-type": "application/json"}
+JSON_HEADERS = {"content-type": "application/json"}
 
 
 def planned(
@@ -36,22 +36,22 @@ def planned(
     # Omit the list of topology changes, which can be long. The requesting host has already computed that
     # list.
     if caller_of(request).host:
-        return _followed(own(), peers).model_copy(update={"declared": None})
+        return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
-        return _followed(own(), peers)
+        return _with_database_id(own(), peers)
     original = question_of(request)
     # Omit default values, because an older release rejects unknown keys. Omitting only unset fields would not
     # be enough, because all fields of a stored object are set.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
-    question = Question(original.path, original.query, "POST", JSON if content else {}, content)
+    question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})
-    local_plan = _followed(own(), peers).located(peers.host)
+    local_plan = _with_database_id(own(), peers).located(peers.host)
     peer_plans = {
-        host: _part(host, outcome(partial(parsed, reply, PlanView)), local_plan)
+        host: _plan_from_reply(host, outcome(partial(parsed, reply, PlanView)), local_plan)
         for host, reply in replies.items()
     }
     stored_hosts = peers.known()
-    split = split_text(
+    split = describe_split_brain(
         {
             host: (part.database, stored_hosts[host].address)
             for host, part in {peers.host: local_plan, **peer_plans}.items()
@@ -65,13 +65,13 @@ def planned(
     return local_plan.beside(*peer_plans.values())
 
 
-def _followed(plan: PlanView, peers: Peers) -> PlanView:
+def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
     """Add the ID of the intent database that this host uses to the host's plan."""
     local_host = peers.known().get(peers.host)
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 
 
-def _part(host: str, part: list[PlanView] | VswitchctlError, here: PlanView) -> PlanView:
+def _plan_from_reply(host: str, part: list[PlanView] | VswitchctlError, here: PlanView) -> PlanView:
     if not isinstance(part, VswitchctlError):
         return part[0].located(host)
     if isinstance(part, InvalidTopology):

@@ -95,10 +95,10 @@ def operation_problem(operation: OperationView) -> Problem:
 
 def install(app: FastAPI) -> None:
     """Register exception handlers that turn every error of the application into a problem document."""
-    app.add_exception_handler(VswitchctlError, _own_error)
-    app.add_exception_handler(RequestValidationError, _request_error)
-    app.add_exception_handler(HTTPException, _http_error)
-    app.add_exception_handler(Exception, _defect)
+    app.add_exception_handler(VswitchctlError, _handle_vswitchctl_error)
+    app.add_exception_handler(RequestValidationError, _handle_validation_error)
+    app.add_exception_handler(HTTPException, _handle_http_error)
+    app.add_exception_handler(Exception, _handle_unexpected_error)
 
 
 def _finding(finding: object) -> dict[str, Any]:
@@ -109,7 +109,7 @@ def _finding(finding: object) -> dict[str, Any]:
     return {"message": str(finding)}
 
 
-def _own_error(_request: Request, error: Exception) -> Response:
+def _handle_vswitchctl_error(_request: Request, error: Exception) -> Response:
     if not isinstance(error, VswitchctlError):
         raise error
     problem = problem_of(error)
@@ -118,7 +118,7 @@ def _own_error(_request: Request, error: Exception) -> Response:
     return problem_response(problem, {"Retry-After": "1"} if error.retryable else None)
 
 
-def _request_error(_request: Request, error: Exception) -> Response:
+def _handle_validation_error(_request: Request, error: Exception) -> Response:
     if not isinstance(error, RequestValidationError):
         raise error
     findings = tuple(
@@ -137,12 +137,12 @@ def _request_error(_request: Request, error: Exception) -> Response:
     )
 
 
-def _http_error(request: Request, error: Exception) -> Response:
+def _handle_http_error(request: Request, error: Exception) -> Response:
     if not isinstance(error, HTTPException):
         raise error
     path = request.url.path
     if error.status_code == HTTPStatus.METHOD_NOT_ALLOWED:
-        allowed = ", ".join(_allowed(request))
+        allowed = ", ".join(_allowed_methods(request))
         detail, remedy = (
             f"the path {path} does not accept the method {request.method}",
             f"use one of these methods: {allowed}",
@@ -155,13 +155,13 @@ def _http_error(request: Request, error: Exception) -> Response:
     return http_problem(error)
 
 
-def _allowed(request: Request) -> list[str]:
+def _allowed_methods(request: Request) -> list[str]:
     """Return the HTTP methods of all the routes that match the request's path most specifically.
 
     Starlette itself reports the methods of only one route.
     """
     matches = [
-        (_plain(route.path), route.methods or set())
+        (_literal_length(route.path), route.methods or set())
         for route in request.app.routes
         if route.path_regex.match(request.url.path)
     ]
@@ -169,7 +169,7 @@ def _allowed(request: Request) -> list[str]:
     return sorted({method for length, methods in matches if length == longest for method in methods})
 
 
-def _plain(path: str) -> int:
+def _literal_length(path: str) -> int:
     """Count the literal characters of a path template, as a measure of how specific it is.
 
     For example, `{name}:rollback` is more specific than `{name}`.
@@ -187,7 +187,7 @@ def http_problem(error: HTTPException, remedy: str = "") -> Response:
     return problem_response(problem, headers)
 
 
-def _why(request: Request, error: Exception) -> str:
+def _describe_exception(request: Request, error: Exception) -> str:
     """Return the type and message of an unexpected exception for use in the error reply.
 
     Return '' for a tenant or an unauthenticated caller, because the message may name objects that the caller
@@ -198,7 +198,7 @@ def _why(request: Request, error: Exception) -> str:
     return f": {type(error).__name__}: {error}" if unrestricted else ""
 
 
-def _defect(request: Request, error: Exception) -> Response:
+def _handle_unexpected_error(request: Request, error: Exception) -> Response:
     # After this handler returns, Starlette raises the exception again. The server then logs the traceback and
     # closes the connection.
     return problem_response(
@@ -206,7 +206,7 @@ def _defect(request: Request, error: Exception) -> Response:
             type=URN + "internal-error",
             title="internal error",
             status=HTTPStatus.INTERNAL_SERVER_ERROR,
-            detail=f"{request.method} {request.url.path}{_why(request, error)}",
+            detail=f"{request.method} {request.url.path}{_describe_exception(request, error)}",
             remedy="report this bug in vswitchctl, and include the traceback from the daemon's log",
         ),
         {"Connection": "close"},

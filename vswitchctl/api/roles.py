@@ -21,8 +21,8 @@ from starlette.routing import BaseRoute, compile_path
 
 from vswitchctl.model.views.tokens import Role
 
-READING = frozenset({"GET", "HEAD"})
-_MARK = "__vswitchctl_access__"
+READ_METHODS = frozenset({"GET", "HEAD"})
+_ACCESS_ATTRIBUTE = "__vswitchctl_access__"
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -39,14 +39,14 @@ class Access:
     tenants: bool = False
 
     def needs(self, method: str) -> Role:
-        return self.role or (Role.VIEWER if method in READING else Role.OPERATOR)
+        return self.role or (Role.VIEWER if method in READ_METHODS else Role.OPERATOR)
 
 
 def access(role: Role | None = None, *, tenants: bool = False) -> Callable[[F], F]:
     """Return a decorator that sets a route's access rule. Place it below the `@router` decorator."""
 
     def declare(endpoint: F) -> F:
-        setattr(endpoint, _MARK, Access(role, tenants))
+        setattr(endpoint, _ACCESS_ATTRIBUTE, Access(role, tenants))
         return endpoint
 
     return declare
@@ -83,7 +83,7 @@ class Calls:
                     f"the API route {context.route!r} has no path or no handler function, so its "
                     "permissions cannot be determined"
                 )
-            declared = getattr(endpoint, _MARK, Access(tenants=path in open_paths))
+            declared = getattr(endpoint, _ACCESS_ATTRIBUTE, Access(tenants=path in open_paths))
             pattern, template, _ = compile_path(path)
             for method in sorted(context.methods or ()):
                 self._calls.append((pattern, Call(method, template, declared, endpoint)))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.topology.queries.tenants import Own
+from vswitchctl.topology.queries.tenants import TenantPart
 from vswitchctl.topology.queries.vm_references import named_ends
 
 
-def has_entity(known: dict[str, Own], text: str, kinds: tuple[str, ...]) -> bool:
+def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
     """Return whether the tenant owns an object that is named `text` and has a kind in `kinds`.
 
     `text` has the form '[TOPOLOGY/]NAME'.
@@ -23,7 +23,7 @@ def has_entity(known: dict[str, Own], text: str, kinds: tuple[str, ...]) -> bool
     return False
 
 
-def own_endpoint(known: dict[str, Own], text: str) -> str:
+def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
     """Resolve an endpoint name in a tenant's request to the form 'TOPOLOGY/ENDPOINT'.
 
     The topology is needed because other tenants may use the same endpoint name. Raise NotFound if the tenant
@@ -40,7 +40,7 @@ def own_endpoint(known: dict[str, Own], text: str) -> str:
     return f"{topologies[0]}/{text.removeprefix(f'{topologies[0]}/')}"
 
 
-def _vm_endpoint(known: dict[str, Own], text: str) -> str:
+def _vm_endpoint(known: dict[str, TenantPart], text: str) -> str:
     """Resolve a VM name of the form '[TOPOLOGY/]NETWORK/DOMAIN' to an endpoint of the tenant.
 
     Raise NotFound if no endpoint matches, and UserError if several endpoints match.

@@ -36,7 +36,7 @@ from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.topology import TopologyDetail
 from vswitchctl.model.views.trace import FaultView, TraceRequest, TraceView, Way
 from vswitchctl.model.views.vms import VmView
-from vswitchctl.topology.queries.tenants import Own, own
+from vswitchctl.topology.queries.tenants import TenantPart, extract_tenant_part
 
 HIDDEN_FAULT = FaultView(
     reason="there is a fault in the network infrastructure that the tenants share",
@@ -44,14 +44,14 @@ HIDDEN_FAULT = FaultView(
 )
 """A generic fault shown to a tenant if the real fault could reveal the underlay or other tenants."""
 
-OPEN_KINDS = ("nodes/", "links/")
+SHARED_ENTITY_PREFIXES = ("nodes/", "links/")
 """The name prefixes of shared objects that may appear in any tenant's packet trace.
 
 The packets of all tenants pass through bridges and through the links between bridges.
 """
 
 
-CONDITIONS = frozenset(
+ALLOWED_FLOW_FILTERS = frozenset(
     (
         *("bridge", "table", "topology", "tenant", "network", "port", "entity", "acl", "rule", "cookie"),
         *("match", "packet", "source", "sort", "limit", "window", "after"),
@@ -59,14 +59,14 @@ CONDITIONS = frozenset(
 )
 """The `FlowQuery` fields that a tenant may set. This module checks what each field can reveal."""
 
-ASKED = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
+ALLOWED_TRACE_FIELDS = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
 """The `TraceRequest` fields that a tenant may set.
 
 Arbitrary header fields are excluded, because they could imitate a packet of another tenant.
 """
 
 
-NAMING = {
+ENTITY_FILTERS = {
     "network": ("network", ("networks",)),
     "interface": ("interface", ("interfaces", "nodes")),
     "acl": ("ACL", ("acls",)),
@@ -86,11 +86,11 @@ class Scopes:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._known: dict[tuple[str, str], Latest[Own | None]] = {}
+        self._known: dict[tuple[str, str], Latest[TenantPart | None]] = {}
 
-    def of(self, document: Topology, tenant: str) -> Own | None:
+    def of(self, document: Topology, tenant: str) -> TenantPart | None:
         with self._lock:
-            cached = self._known.setdefault((document.name, tenant), Latest(own))
+            cached = self._known.setdefault((document.name, tenant), Latest(extract_tenant_part))
             return cached(document, tenant)
 
 
@@ -102,7 +102,7 @@ class TenantScope:
         self._tenant = tenant
         self._scopes = scopes
 
-    def _unseen(self, message: str) -> Forbidden:
+    def _forbidden_error(self, message: str) -> Forbidden:
         return Forbidden(
             message,
             (
@@ -111,7 +111,7 @@ class TenantScope:
             ),
         )
 
-    def _own(self) -> dict[str, Own]:
+    def _owned_by_topology(self) -> dict[str, TenantPart]:
         """Return the objects that the tenant owns, by topology name."""
         ownership = {}
         for view in self._host.inventory.topologies():
@@ -121,34 +121,34 @@ class TenantScope:
                     ownership[view.name] = owned
         return ownership
 
-    def _own_in(self, topology: str) -> Own:
+    def _owned_in(self, topology: str) -> TenantPart:
         """Return the objects that the tenant owns in a topology, or raise NotFound if there are none.
 
         The error message does not reveal whether the topology exists.
         """
-        owned = self._own().get(topology)
+        owned = self._owned_by_topology().get(topology)
         if owned is None:
             raise NotFound(f"unknown topology '{topology}'")
         return owned
 
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
         """Return the list items that the tenant owns, without references to other tenants' objects."""
-        return self._views(views, self._own())
+        return self._views(views, self._owned_by_topology())
 
-    def _views(self, views: Iterable[V], known: Mapping[str, Own]) -> tuple[V, ...]:
+    def _views(self, views: Iterable[V], known: Mapping[str, TenantPart]) -> tuple[V, ...]:
         return tuple(
-            _without_others(view, known[topology])
+            _without_foreign_names(view, known[topology])
             for view in views
             if (topology := getattr(view, "topology", "")) in known
             and _is_own(view, known[topology], self._tenant.name)
         )
 
-    def reduced(self, views: Iterable[V], reduce: Callable[[V, Own], V | None]) -> tuple[V, ...]:
+    def reduced(self, views: Iterable[V], reduce: Callable[[V, TenantPart], V | None]) -> tuple[V, ...]:
         """Return the list items that the tenant owns, each transformed by the function `reduce`.
 
         An item is omitted if `reduce` returns None.
         """
-        ownership = self._own()
+        ownership = self._owned_by_topology()
         results = (reduce(view, ownership[vars(view)["topology"]]) for view in self._views(views, ownership))
         return tuple(view for view in results if view is not None)
 
@@ -163,34 +163,34 @@ class TenantScope:
             if isinstance(value, MacQuery | ConnectionQuery):
                 filters |= _conditions(value)
                 arguments[name] = replace(value, tenant=str(self._tenant))
-        self._check(filters)
+        self._check_filters(filters)
         return arguments
 
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
-        ownership = self._own()
+        ownership = self._owned_by_topology()
         tenants = {view.topology: view for view in self.tenants(everywhere=everywhere)}
         return tuple(
-            _reduced(view, ownership[view.name], tenants.get(view.name))
+            _tenant_summary(view, ownership[view.name], tenants.get(view.name))
             for view in self._host.inventory.topologies()
             if view.name in ownership
         )
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
-        owned = self._own_in(name)
+        owned = self._owned_in(name)
         detail = self._host.inventory.topology(name, everywhere=everywhere)
-        return _reduced_detail(detail, owned, self.tenants(everywhere=everywhere))
+        return _tenant_detail(detail, owned, self.tenants(everywhere=everywhere))
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
-        ownership, tenants = self._own(), self.tenants(everywhere=everywhere)
+        ownership, tenants = self._owned_by_topology(), self.tenants(everywhere=everywhere)
         return tuple(
-            _reduced_detail(detail, ownership[detail.view.name], tenants)
+            _tenant_detail(detail, ownership[detail.view.name], tenants)
             for detail in self._host.inventory.details(everywhere=everywhere)
             if detail.view.name in ownership
         )
 
     def stored(self, topology: str) -> Stored:
         """Return the tenant's part of a stored topology, with the generation of the whole topology."""
-        owned, stored = self._own_in(topology), self._host.inventory.stored(topology)
+        owned, stored = self._owned_in(topology), self._host.inventory.stored(topology)
         sources = {entity: text for entity, text in stored.sources.items() if entity in owned.entities}
         return Stored(owned.document, stored.generation, {}, sources, places=stored.places)
 
@@ -198,7 +198,7 @@ class TenantScope:
         """Return the tenant's routers, each with only the networks and gateways that the tenant owns."""
         routers = []
         for view in self.views(self._host.inventory.list_with_status(router_views, everywhere=everywhere)):
-            owned = self._own_in(view.topology)
+            owned = self._owned_in(view.topology)
             networks = owned.of("networks", view.networks)
             gateways = tuple(
                 gateway for name in networks for gateway in owned.document.networks[name].gateway
@@ -237,7 +237,7 @@ class TenantScope:
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
         """Return the flows of the tenant's objects. The query may name only objects of the tenant."""
-        ownership = self._own()
+        ownership = self._owned_by_topology()
         self._check_query(query)
         try:
             views = self._host.flows.flows(replace(query, tenant=str(self._tenant), limit=None))
@@ -250,26 +250,26 @@ class TenantScope:
         defaults = type(query)()
         filters = _conditions(query)
         for name, value in filters.items():
-            if value != getattr(defaults, name) and name not in CONDITIONS:
-                raise self._unseen(
+            if value != getattr(defaults, name) and name not in ALLOWED_FLOW_FILTERS:
+                raise self._forbidden_error(
                     f"a token that is restricted to tenant '{self._tenant}' cannot request flows with "
                     f"the filter '{name}'"
                 )
-        self._check(filters)
+        self._check_filters(filters)
 
-    def _check(self, asked: Mapping[str, Any]) -> None:
+    def _check_filters(self, asked: Mapping[str, Any]) -> None:
         """Raise NotFound if a query filter names an object that the tenant does not own."""
-        if all(asked.get(name) is None for name in ("tenant", "topology", "bridge", *NAMING)):
+        if all(asked.get(name) is None for name in ("tenant", "topology", "bridge", *ENTITY_FILTERS)):
             return
-        ownership = self._own()
+        ownership = self._owned_by_topology()
         if asked.get("tenant") not in (None, self._tenant.name, str(self._tenant)):
             raise NotFound(f"unknown tenant '{asked['tenant']}'")
         if asked.get("topology") is not None:
-            self._own_in(asked["topology"])
+            self._owned_in(asked["topology"])
         bridge = asked.get("bridge")
         if bridge is not None and not any(bridge in owned.bridges for owned in ownership.values()):
             raise NotFound(f"unknown bridge '{bridge}'")
-        for name, (noun, kinds) in NAMING.items():
+        for name, (noun, kinds) in ENTITY_FILTERS.items():
             text = asked.get(name)
             if isinstance(text, str) and not has_entity(ownership, text, kinds):
                 raise NotFound(f"unknown {noun} '{text}'")
@@ -279,15 +279,15 @@ class TenantScope:
 
         Raise Forbidden if the path of the packet would reveal objects of other tenants.
         """
-        ownership = self._own()
-        for name in type(request).model_fields.keys() - ASKED:
+        ownership = self._owned_by_topology()
+        for name in type(request).model_fields.keys() - ALLOWED_TRACE_FIELDS:
             if getattr(request, name) != type(request).model_fields[name].get_default():
-                raise self._unseen(
+                raise self._forbidden_error(
                     f"a token that is restricted to tenant '{self._tenant}' cannot request a trace with "
                     f"the field '{name}'"
                 )
         if request.to is None:
-            raise self._unseen(
+            raise self._forbidden_error(
                 f"a token that is restricted to tenant '{self._tenant}' cannot request a trace without "
                 "a destination"
             )
@@ -298,8 +298,8 @@ class TenantScope:
         except HostDown as error:
             raise Unreachable(HIDDEN_FAULT.reason, HIDDEN_FAULT.remedy) from error
         paths = [path for path in (view.forth, view.back) if path is not None]
-        if not all(self._sees(path, ownership) for path in paths):
-            raise self._meets_others(paths, ownership)
+        if not all(self._may_see_path(path, ownership) for path in paths):
+            raise self._foreign_path_error(paths, ownership)
         return self._without_foreign_fault(view)
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
@@ -312,7 +312,7 @@ class TenantScope:
                 return view.model_copy(update={direction: hidden, "sentence": summary})
         return view
 
-    def _meets_others(self, ways: Iterable[Way], known: dict[str, Own]) -> Forbidden:
+    def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
         """Return the error for a trace whose path includes objects that the tenant does not own.
 
         The error names a shared ACL only if an interface of the tenant uses that ACL, because the tenant then
@@ -347,7 +347,7 @@ class TenantScope:
             ),
         )
 
-    def _sees(self, way: Way, known: dict[str, Own]) -> bool:
+    def _may_see_path(self, way: Way, known: dict[str, TenantPart]) -> bool:
         entities = {f"{name}/{entity}" for name, owned in known.items() for entity in owned.entities}
         endpoints = {
             endpoint for owned in known.values() for endpoint in (*owned.ends, *owned.document.nodes)
@@ -360,7 +360,9 @@ class TenantScope:
             if isinstance(node, Uplink)
         }
         hops_visible = all(
-            not hop.entity or hop.entity in entities or hop.entity.partition("/")[2].startswith(OPEN_KINDS)
+            not hop.entity
+            or hop.entity in entities
+            or hop.entity.partition("/")[2].startswith(SHARED_ENTITY_PREFIXES)
             for hop in way.hops
         )
         return hops_visible and endpoints | uplinks >= set(way.reached)
@@ -370,7 +372,7 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
     return {field.name: getattr(query, field.name) for field in fields(query)}
 
 
-def _is_own(view: View, mine: Own, tenant: str) -> bool:
+def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
     """Return whether a tenant owns a list item, based on its `tenant` field or else its `owner`."""
     view_tenant = getattr(view, "tenant", "")
     return bool(view.owner) and (
@@ -378,13 +380,13 @@ def _is_own(view: View, mine: Own, tenant: str) -> bool:
     )
 
 
-def _without_others(view: V, mine: Own) -> V:
+def _without_foreign_names(view: V, mine: TenantPart) -> V:
     """Return a list item without the names of objects that the tenant does not own."""
     visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
     return view.model_copy(update=visible) if visible else view
 
 
-def _reduced(view: TopologyView, mine: Own, tenant: TenantView | None) -> TopologyView:
+def _tenant_summary(view: TopologyView, mine: TenantPart, tenant: TenantView | None) -> TopologyView:
     """Return a topology summary with the counts and the status of only the tenant's objects.
 
     The status message of the whole topology could name objects of other tenants.
@@ -395,10 +397,10 @@ def _reduced(view: TopologyView, mine: Own, tenant: TenantView | None) -> Topolo
     return view.model_copy(update={"description": "", **counts, **status})
 
 
-def _reduced_detail(detail: TopologyDetail, mine: Own, tenants: Iterable[TenantView]) -> TopologyDetail:
+def _tenant_detail(detail: TopologyDetail, mine: TenantPart, tenants: Iterable[TenantView]) -> TopologyDetail:
     tenant = next((view for view in tenants if view.topology == detail.view.name), None)
     return TopologyDetail(
-        view=_reduced(detail.view, mine, tenant),
+        view=_tenant_summary(detail.view, mine, tenant),
         document=mine.document,
         tags={net: tag for net, tag in detail.tags.items() if net in mine.document.networks},
         entities=tuple(status for status in detail.entities if status.entity in mine.entities),

@@ -7,33 +7,33 @@ from __future__ import annotations
 
 from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.objects import AddressView, InterfaceView, NatView, NodeView, RouteView
-from vswitchctl.topology.queries.tenants import Own
+from vswitchctl.topology.queries.tenants import TenantPart
 
 
-def own_node(view: NodeView, own: Own) -> NodeView:
+def own_node(view: NodeView, own: TenantPart) -> NodeView:
     interfaces = getattr(own.document.nodes[view.name], "interfaces", {}).values()
     own_addresses = tuple(address for interface in interfaces for address in interface.ip)
     return view.model_copy(update={"addresses": own_addresses})
 
 
-def own_interface(view: InterfaceView, own: Own) -> InterfaceView | None:
+def own_interface(view: InterfaceView, own: TenantPart) -> InterfaceView | None:
     return view if view.name in own.ends else None
 
 
-def own_route(view: RouteView, own: Own) -> RouteView | None:
+def own_route(view: RouteView, own: TenantPart) -> RouteView | None:
     if view.network in own.document.networks:
         return view
     return view.model_copy(update={"network": ""}) if view.kind == "static" else None
 
 
-def own_translation(view: NatView, own: Own) -> NatView | None:
+def own_translation(view: NatView, own: TenantPart) -> NatView | None:
     if view.target and not own.has_target(view.target):
         return None
     outside = view.outside if view.outside in own.document.networks else ""
     return view.model_copy(update={"outside": outside, "networks": own.of("networks", view.networks)})
 
 
-def own_address(view: AddressView, own: Own) -> AddressView | None:
+def own_address(view: AddressView, own: TenantPart) -> AddressView | None:
     if view.network not in own.document.networks:
         return None
     if view.kind == "gateway" and view.holder not in own.document.routers:
@@ -41,7 +41,7 @@ def own_address(view: AddressView, own: Own) -> AddressView | None:
     return view
 
 
-def own_nat_fields(view: RouterView, own: Own) -> dict[str, object]:
+def own_nat_fields(view: RouterView, own: TenantPart) -> dict[str, object]:
     """Return the NAT fields of a router, without the networks and the targets of other tenants."""
     return {
         "outside": view.outside if view.outside in own.document.networks else "",

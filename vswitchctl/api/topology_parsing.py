@@ -24,16 +24,17 @@ from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.edited_file import ReadFile, read_again
 from vswitchctl.topology.loading.marked_data import Place, Source, Unreadable, decode
-from vswitchctl.topology.object_reuse import POLICY_SECTIONS, sharing
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS, reuse_unchanged_objects
 
-YAML: Final = "application/yaml"
+YAML_MEDIA_TYPE: Final = "application/yaml"
 """The media type of YAML, as defined in RFC 9512."""
 
-DOCUMENT: Final[dict[str, Any]] = {
+TOPOLOGY_REQUEST_BODY: Final[dict[str, Any]] = {
     "requestBody": {
         "required": True,
         "description": (
-            f"A topology document as JSON, or the text of a topology file with the media type {YAML}."
+            "A topology document as JSON, or the text of a topology file "
+            f"with the media type {YAML_MEDIA_TYPE}."
         ),
         "content": {"application/json": {"schema": {"$ref": "#/components/schemas/TopologyDocument"}}},
     }
@@ -43,12 +44,12 @@ DOCUMENT: Final[dict[str, Any]] = {
 Only JSON is listed as a media type, because client generators warn about a second type.
 """
 
-Stored = Callable[[str], Topology | None]
+TopologyLookup = Callable[[str], Topology | None]
 """A function that returns the stored topology with a given name, or None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Posted:
+class _ParsedBody:
     """A parsed request body, with the hashes that show whether the result can be reused.
 
     `body` is the hash of the whole request body. `layout` is the hash of the topology without its groups and
@@ -68,23 +69,23 @@ class DocumentParser:
     """
 
     def __init__(self) -> None:
-        self._last: _Posted | None = None
+        self._last: _ParsedBody | None = None
 
-    def __call__(self, body: bytes, stored: Stored) -> TopologyDocument:
+    def __call__(self, body: bytes, stored: TopologyLookup) -> TopologyDocument:
         """Parse a JSON topology document. Raise ValidationError if it does not match the schema."""
         last, digest = self._last, sha256(body).digest()
         if last is None or last.body != digest:
-            last = _parsed(body, digest, last)
-        topology = _sharing(last.document.topology, stored)
+            last = _parse_body(body, digest, last)
+        topology = _reuse_stored_objects(last.document.topology, stored)
         if topology is not last.document.topology:
             last = replace(last, document=last.document.model_copy(update={"topology": topology}))
         self._last = last
         return last.document
 
 
-def _sharing(topology: Topology, stored: Stored) -> Topology:
+def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topology:
     stored_topology = stored(topology.name)
-    return topology if stored_topology is None else sharing(topology, stored_topology)
+    return topology if stored_topology is None else reuse_unchanged_objects(topology, stored_topology)
 
 
 class FileParser:
@@ -95,7 +96,7 @@ class FileParser:
 
     @without_collecting
     def __call__(
-        self, body: bytes, name: str, stored: Stored
+        self, body: bytes, name: str, stored: TopologyLookup
     ) -> tuple[TopologyDocument, tuple[Finding, ...]]:
         """Parse a YAML file, and return its document and warnings. Raise InvalidTopology on errors."""
         source = Source(Place(name))
@@ -108,7 +109,7 @@ class FileParser:
             read = read_again(text, name, None if last is None else last[0])
             last = ReadFile(name, text, read), TopologyDocument(topology=read.require(), sources=read.sources)
         file, document = last
-        topology = _sharing(document.topology, stored)
+        topology = _reuse_stored_objects(document.topology, stored)
         if topology is not document.topology:
             document = document.model_copy(update={"topology": topology})
             file = replace(file, document=replace(file.document, topology=topology))
@@ -117,7 +118,7 @@ class FileParser:
 
 
 @without_collecting
-def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
+def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
     """Parse a JSON request body. Raise ValidationError if the body does not match the schema.
 
     If the topology differs from the previous request `last` only in groups and ACLs, the rest is reused.
@@ -128,11 +129,11 @@ def _parsed(body: bytes, digest: bytes, last: _Posted | None) -> _Posted:
         policy = {name: topology.pop(name) for name in POLICY_SECTIONS if name in topology}
         layout = sha256(to_json(topology)).digest()
         if last is not None and last.layout == layout:
-            return _Posted(digest, layout, _with_policy(data, policy, last.document.topology))
+            return _ParsedBody(digest, layout, _with_policy(data, policy, last.document.topology))
     except (ValueError, TypeError, KeyError, AttributeError):
         # Fall back to validating the whole document, which reports the exact error.
         layout = b""
-    return _Posted(digest, layout, TopologyDocument.model_validate_json(body))
+    return _ParsedBody(digest, layout, TopologyDocument.model_validate_json(body))
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
@@ -164,7 +165,7 @@ long name would use much memory.
 """
 
 
-async def _document(
+async def _read_document(
     request: Request, waiting: WaitingDep, host: HostDep, file: FileName = "topology"
 ) -> TopologyDocument:
     body = await request.body()
@@ -173,13 +174,13 @@ async def _document(
         stored_topology = known(host, name)
         return None if stored_topology is None else stored_topology.declared
 
-    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != YAML:
-        return await in_thread(waiting, lambda: _valid(body, stored))
+    if request.headers.get("content-type", "").partition(";")[0].strip().lower() != YAML_MEDIA_TYPE:
+        return await in_thread(waiting, lambda: _parse_json_request(body, stored))
     document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
     return document
 
 
-def _valid(body: bytes, stored: Stored) -> TopologyDocument:
+def _parse_json_request(body: bytes, stored: TopologyLookup) -> TopologyDocument:
     """Parse a JSON topology, and report schema errors as RequestValidationError, as FastAPI does."""
     try:
         return _parse(body, stored)
@@ -190,4 +191,4 @@ def _valid(body: bytes, stored: Stored) -> TopologyDocument:
         ) from error
 
 
-DocumentDep = Annotated[TopologyDocument, Depends(_document)]
+DocumentDep = Annotated[TopologyDocument, Depends(_read_document)]

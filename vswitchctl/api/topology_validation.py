@@ -13,7 +13,7 @@ from typing import Final
 from vswitchctl.api.host import Host
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, POLICY_LIMITS, entity_errors, limit_errors
 from vswitchctl.errors import InvalidTopology, NotFound
-from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
+from vswitchctl.features.acl.flow_budget import acl_costs, check_acl_costs
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
@@ -24,7 +24,7 @@ from vswitchctl.topology.loading.marked_data import Path, Place, place_in, place
 from vswitchctl.topology.loading.plain_data import load_data
 from vswitchctl.topology.notes import policy_notes
 from vswitchctl.topology.object_reuse import shares_layout
-from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
+from vswitchctl.topology.standalone_nodes import select_node_sources, standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import new_value_errors, policy_subject, validate_edit
 
 
@@ -45,7 +45,7 @@ def validation(draft: Draft) -> ValidationView:
     document = load_data(draft.topology, draft.sources)
     costs = acl_costs(document.topology) if document.topology is not None else ()
     too_large = limit_errors(document.topology, draft.sources) if document.topology is not None else ()
-    findings = (*document.findings, *over_budget(costs, place), *too_large)
+    findings = (*document.findings, *check_acl_costs(costs, place), *too_large)
     is_valid = not any(finding.severity == "error" for finding in findings)
     notes = policy_notes(dataclasses.replace(document, sources=draft.sources)) if is_valid else ()
     return ValidationView(
@@ -56,7 +56,7 @@ def validation(draft: Draft) -> ValidationView:
     )
 
 
-def _of_kept(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
+def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
     """Add removal instructions to an error about a node that is not in the topology file.
 
     `kept` names the nodes that were added with a command or the API. Errors that concern neither these nodes
@@ -111,11 +111,11 @@ def check(
         return chain([known.declared] if known is not None else [], past())
 
     if known is not None and shares_layout(topology, known.declared):
-        errors = _errors(document, known)
+        errors = _find_errors_cached(document, known)
     else:
         errors = (
             tuple(limit_errors(topology, sources, stored_versions, LAYOUT_LIMITS))
-            or _errors(document, known)
+            or _find_errors_cached(document, known)
             or new_value_errors(topology, partial(place_in, sources, topology), stored_versions)
             or tuple(limit_errors(topology, sources, stored_versions, POLICY_LIMITS))
         )
@@ -123,26 +123,26 @@ def check(
         raise InvalidTopology(errors)
 
 
-def _found(document: TopologyDocument, known: Stored | None) -> tuple[Finding, ...]:
+def _find_errors(document: TopologyDocument, known: Stored | None) -> tuple[Finding, ...]:
     former = known.declared if known is not None and not document.exact else None
     topology, sources = document.topology, document.sources
     if former is not None and shares_layout(topology, former):
-        return _found_in_policy(document, former)
+        return _find_policy_errors(document, former)
     kept = standalone_nodes(topology, former)
     topology = with_standalone_nodes(topology, former)
     if known is not None and kept:
-        sources = {**sources_at(frozenset(kept), known.sources), **sources}
+        sources = {**select_node_sources(frozenset(kept), known.sources), **sources}
 
     def place(path: Path) -> Place:
         return place_in(sources, topology, path)
 
     errors = validate_edit(topology, former, place)
-    errors = tuple(_of_kept(error, document.topology, kept) for error in errors)
+    errors = tuple(_add_removal_remedy(error, document.topology, kept) for error in errors)
     # The number of flows that the ACLs need can be computed only for a valid document.
-    return errors or tuple(over_budget(acl_costs(document.topology), place))
+    return errors or tuple(check_acl_costs(acl_costs(document.topology), place))
 
 
-def _found_in_policy(document: TopologyDocument, former: Topology) -> tuple[Finding, ...]:
+def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[Finding, ...]:
     """Return the errors in the ACLs and groups that differ from the valid topology `former`.
 
     All other sections of the two topologies must be the same.
@@ -157,5 +157,5 @@ def _found_in_policy(document: TopologyDocument, former: Topology) -> tuple[Find
     )
 
 
-_errors: Final = Latest(_found)
+_find_errors_cached: Final = Latest(_find_errors)
 """A validator that caches its last result, because clients usually plan a document before applying it."""

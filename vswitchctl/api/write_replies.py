@@ -17,7 +17,7 @@ from vswitchctl.api.routes.operations import wait_for_end
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
-BEGUN: Final = "vswitchctl.begun"
+OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
 """The ASGI scope key of a callback that receives the request's operation as soon as it starts."""
 
 Wait = Annotated[
@@ -31,7 +31,7 @@ Wait = Annotated[
 ]
 LOCATION: Final = {"Location": {"description": "The URL of the operation.", "schema": {"type": "string"}}}
 
-ACCEPTED: Final[dict[str, Any]] = {
+WRITE_ROUTE_OPTIONS: Final[dict[str, Any]] = {
     "response_model": OperationView,
     "status_code": HTTPStatus.ACCEPTED,
     "responses": {
@@ -65,7 +65,7 @@ class Write:
         not wait or the operation is still running, the status is 202.
         """
         operation = await in_thread(self._waiting, start)
-        on_started: Callable[[OperationView], None] | None = self._request.scope.get(BEGUN)
+        on_started: Callable[[OperationView], None] | None = self._request.scope.get(OPERATION_CALLBACK_KEY)
         if on_started is not None:
             on_started(operation)
         wait = self._wait
@@ -82,18 +82,18 @@ class Write:
         )
 
 
-async def _change(
+async def _build_change_request(
     request: Request, host: HostDep, waiting: WaitingDep, condition: ConditionDep, wait: Wait = None
 ) -> Write:
     return Write(request, host, waiting, condition, wait)
 
 
-async def _creation(
+async def _build_create_request(
     request: Request, host: HostDep, waiting: WaitingDep, condition: CreationDep, wait: Wait = None
 ) -> Write:
     return Write(request, host, waiting, condition, wait)
 
 
-ChangeDep = Annotated[Write, Depends(_change)]
-CreateDep = Annotated[Write, Depends(_creation)]
+ChangeDep = Annotated[Write, Depends(_build_change_request)]
+CreateDep = Annotated[Write, Depends(_build_create_request)]
 """The dependency for a write route that may create an object and so also accepts If-None-Match."""

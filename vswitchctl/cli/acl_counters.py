@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")
 
-FOLLOW_SECONDS = 5.0
+LOG_POLL_TIMEOUT = 5.0
 """The number of seconds for which a request waits for a new log line. This is the daemon's maximum."""
 
 
@@ -66,7 +66,7 @@ def acls(
         )
         batches = (
             [line for line in lines if selected_acls is None or (line.topology, line.acl) in selected_acls]
-            for lines in _batches(client, follow)
+            for lines in _read_log_batches(client, follow)
         )
         if json and not follow:
             print_json(next(batches))
@@ -95,12 +95,12 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
         return _select_rules(client, f"{topology_name(client, file)}/{acl}")
     if name == "list":
         return rules
-    from vswitchctl.topology.nearest import one_of
+    from vswitchctl.topology.nearest import suggest_name
 
     acl_names = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
     raise NotFound(
         f"there is no ACL named '{name}'",
-        one_of(name, sorted(acl_names), "choose from") or "to list the ACLs, run: vswitchctl acls",
+        suggest_name(name, sorted(acl_names), "choose from") or "to list the ACLs, run: vswitchctl acls",
     )
 
 
@@ -119,7 +119,7 @@ def print_rules(views: Sequence[AclRuleView], json: bool = False) -> None:
     print_table(COLUMNS, rows)
 
 
-def _batches(client: Client, follow: bool) -> Iterator[tuple[AclLogLine, ...]]:
+def _read_log_batches(client: Client, follow: bool) -> Iterator[tuple[AclLogLine, ...]]:
     """Yield the existing lines of the ACL log. If `follow` is true, then yield new lines as they arrive."""
     lines = client.acl_log()
     yield lines
@@ -133,7 +133,7 @@ def _batches(client: Client, follow: bool) -> Iterator[tuple[AclLogLine, ...]]:
         try:
             if disconnected and last_line not in client.acl_log():
                 last_line = None  # The daemon has restarted, so its line numbers start again.
-            lines = client.acl_log(last_line.number if last_line else 0, FOLLOW_SECONDS)
+            lines = client.acl_log(last_line.number if last_line else 0, LOG_POLL_TIMEOUT)
         except RetryableError as error:
             disconnected = True
             reconnect.lost(error)

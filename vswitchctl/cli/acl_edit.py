@@ -71,7 +71,7 @@ def register(app: typer.Typer) -> None:
         app.add_typer(commands)
 
 
-def _section(ctx: typer.Context) -> Section:
+def _selected_section(ctx: typer.Context) -> Section:
     if ctx.parent is None or ctx.parent.info_name not in SECTIONS:
         raise TypeError(
             "internal error: a subcommand of 'vswitchctl acl' or 'vswitchctl group' was called without "
@@ -89,7 +89,7 @@ def show(
     import yaml
 
     with context.client(ctx) as client:
-        definition = client.policy(topology, _section(ctx), name)
+        definition = client.policy(topology, _selected_section(ctx), name)
     if json:
         print_json({name: definition})
     else:
@@ -109,10 +109,10 @@ def put(
 ) -> None:
     from vswitchctl.topology.loading.policy_file import load_entry
 
-    change = load_entry(file, _section(ctx), name)
+    change = load_entry(file, _selected_section(ctx), name)
     with context.client(ctx) as client:
         if dry_run:
-            exit_with_plan(_plan(client, topology, change), json, verbose)
+            exit_with_plan(_plan_policy_change(client, topology, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)
 
 
@@ -128,15 +128,15 @@ def remove(
 ) -> None:
     from vswitchctl.model.state.intent import PolicyChange
 
-    change = PolicyChange(_section(ctx), name, None)
+    change = PolicyChange(_selected_section(ctx), name, None)
     with context.client(ctx) as client:
         if dry_run:
             client.policy(topology, change.section, name)  # This call fails if the entry does not exist.
-            exit_with_plan(_plan(client, topology, change), json, verbose)
+            exit_with_plan(_plan_policy_change(client, topology, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)
 
 
-def _plan(client: Client, topology: str, change: PolicyChange) -> PlanView:
+def _plan_policy_change(client: Client, topology: str, change: PolicyChange) -> PlanView:
     """Return the plan for the stored topology with one ACL or group replaced or removed."""
     stored = client.generation(topology, client.topology(topology).view.generation)
     entries = {**getattr(stored.topology, change.section), change.name: change.value}

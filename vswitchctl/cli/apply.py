@@ -34,7 +34,7 @@ The value is far above the time to apply 1,000 namespaces, but short enough for 
 hangs.
 """
 
-STEP_WIDTH = 30
+MAX_STEP_WIDTH = 30
 """The maximum width of the progress bar's label, chosen so that the bar fits in an 80-column terminal."""
 
 
@@ -141,11 +141,11 @@ def finish(
     If `timeout` is None, the function does not wait. The optional `plan` supplies the number of changes on
     all hosts.
     """
-    last = operation if timeout is None else _follow(client, operation, timeout)
+    last = operation if timeout is None else _wait_for_operation(client, operation, timeout)
     if json:
         print_json(last)
     elif last.state == "done":
-        print_text(_done(last, plan))
+        print_text(_format_success(last, plan))
     elif last.state == "running":
         print_text(
             f"{last.topology}: the {last.kind} operation has started (operation ID: {last.id}); to see "
@@ -162,7 +162,7 @@ def finish(
         raise typer.Exit(1)
 
 
-def _done(last: OperationView, plan: PlanView | None) -> str:
+def _format_success(last: OperationView, plan: PlanView | None) -> str:
     """Return the summary line for a successful operation.
 
     An operation counts only the changes on the host that received the request, so the total for several hosts
@@ -178,7 +178,7 @@ def _done(last: OperationView, plan: PlanView | None) -> str:
     return f"{last.topology}: {state} ({details})"
 
 
-def _follow(client: Client, operation: OperationView, timeout: float) -> OperationView:
+def _wait_for_operation(client: Client, operation: OperationView, timeout: float) -> OperationView:
     """Wait for an operation and return its final state. Raise RetryableError after `timeout` seconds."""
     destroyed = operation.kind == "destroy"
     remedy = (
@@ -187,7 +187,7 @@ def _follow(client: Client, operation: OperationView, timeout: float) -> Operati
         else f"to see the progress, run: vswitchctl show topology {operation.topology}"
     )
     try:
-        last = _watch(client.events(operation.id, timeout), operation)
+        last = _show_progress(client.events(operation.id, timeout), operation)
     except KeyboardInterrupt:
         error_line(
             f"the command was interrupted, but the daemon continues the {operation.kind} operation on "
@@ -213,7 +213,7 @@ def _follow(client: Client, operation: OperationView, timeout: float) -> Operati
     return last
 
 
-def _watch(events: Iterator[OperationView], operation: OperationView) -> OperationView:
+def _show_progress(events: Iterator[OperationView], operation: OperationView) -> OperationView:
     """Read all progress events of an operation, and return the last event.
 
     If standard error is a terminal, the function shows a progress bar there.
@@ -238,10 +238,10 @@ def _watch(events: Iterator[OperationView], operation: OperationView) -> Operati
             host_state.host: bar.add_task(host_state.host, total=1) for host_state in operation.hosts
         }
         for last in events:
-            step = (last.step or last.kind)[:STEP_WIDTH]
+            step = (last.step or last.kind)[:MAX_STEP_WIDTH]
             bar.update(task, completed=last.done, total=last.total or None, description=step)
             for host_state in last.hosts:
-                label = f"{host_state.host}: {host_state.reason or host_state.state}"[:STEP_WIDTH]
+                label = f"{host_state.host}: {host_state.reason or host_state.state}"[:MAX_STEP_WIDTH]
                 bar.update(
                     host_tasks[host_state.host], completed=host_state.state == "done", description=label
                 )

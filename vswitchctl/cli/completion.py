@@ -9,7 +9,7 @@ import typer
 
 from vswitchctl.cli.common.output import print_document
 
-VARIABLE = "_VSWITCHCTL_COMPLETE"
+COMPLETION_VARIABLE = "_VSWITCHCTL_COMPLETE"
 """The environment variable that the shell script sets to request completions. Typer determines the name."""
 
 BASH = """\
@@ -51,7 +51,7 @@ def completion(
     from typer.completion import shell_complete
 
     prepare()
-    shell_complete(ctx.find_root().command, {}, "vswitchctl", VARIABLE, f"source_{shell.value}")
+    shell_complete(ctx.find_root().command, {}, "vswitchctl", COMPLETION_VARIABLE, f"source_{shell.value}")
 
 
 def prepare() -> None:

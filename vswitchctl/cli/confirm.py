@@ -45,11 +45,11 @@ def confirm(
     If you miss the time limit, the daemon rolls the change back.
     """
     with context.client(ctx) as client:
-        view = _confirmed(client, name)
+        view = _confirm_change(client, name)
     print_json(view) if json else print_text(f"{name}: generation {view.generation} is confirmed")
 
 
-def _confirmed(client: Client, name: str) -> GenerationView:
+def _confirm_change(client: Client, name: str) -> GenerationView:
     """Confirm the pending change of a topology, and return the confirmed generation."""
     from vswitchctl.model.views.entities import GenerationView
 
@@ -60,7 +60,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     """Print the deadline for confirming a change. On a terminal, let the user confirm by pressing Enter."""
     name, number = operation.topology, operation.generation
     terminal = console(err=True)
-    view = _stored(client, operation)
+    view = _fetch_topology_if_current(client, operation)
     if view is None:
         terminal.print(
             f"generation {number} of topology {name} was rolled back or replaced; to see the "
@@ -84,9 +84,9 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     )
     seconds_left = (deadline - datetime.now(UTC)).total_seconds()
     if select.select([sys.stdin], [], [], max(0.0, seconds_left))[0] and sys.stdin.readline():
-        print_text(f"{name}: generation {_confirmed(client, name).generation} is confirmed")
+        print_text(f"{name}: generation {_confirm_change(client, name).generation} is confirmed")
         return
-    view = _stored(client, operation)
+    view = _fetch_topology_if_current(client, operation)
     if view is not None and view.confirm_by is None:  # Another session has confirmed the change.
         print_text(f"{name}: generation {number} is confirmed")
         return
@@ -97,7 +97,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     raise typer.Exit(1)
 
 
-def _stored(client: Client, operation: OperationView) -> TopologyView | None:
+def _fetch_topology_if_current(client: Client, operation: OperationView) -> TopologyView | None:
     """Return the topology if it is still at the operation's generation, and None otherwise."""
     try:
         view = client.topology(operation.topology).view

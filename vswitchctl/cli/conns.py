@@ -92,7 +92,7 @@ def conns(
     with context.client(ctx) as client:
         views = client.list("/connections", ConnectionView, **query)
         if not flush:
-            print_json(views) if json else print_views(COLUMNS, map(_row, views), views)
+            print_json(views) if json else print_views(COLUMNS, map(_connection_row, views), views)
             return
         if not any(value is not None for value in query.values()):
             raise UserError(
@@ -102,7 +102,7 @@ def conns(
         if not yes:
             if json:
                 raise UserError("the command cannot ask for confirmation when --json is given", "add --yes")
-            print_table(COLUMNS, map(_row, views))
+            print_table(COLUMNS, map(_connection_row, views))
             if not views or not ask_yes_or_no(f"Delete {counted(len(views), 'connection')}?"):
                 return
         result = client.one("DELETE", "/connections", FlushView, **query)
@@ -114,42 +114,52 @@ def conns(
         warning_line(f"{counted(result.left, 'connection')} could not be deleted: {result.reason}")
 
 
-def _row(view: ConnectionView) -> tuple[str, ...]:
+def _connection_row(view: ConnectionView) -> tuple[str, ...]:
     arrow = {"in": "←", "out": "→"}.get(view.direction, "")
     state = "denied" if view.denied else view.state.lower()
     expires = "" if view.timeout is None else f"{view.timeout} s"
-    return view.interface, arrow, _words(view), state, expires, " + ".join(view.acls)
+    return view.interface, arrow, _format_connection(view), state, expires, " + ".join(view.acls)
 
 
-def _words(view: ConnectionView) -> str:
+def _format_connection(view: ConnectionView) -> str:
     """Format a connection, such as 'tcp 10.1.0.21:40000 > 10.1.0.11:80'.
 
     For a NAT connection, the text also contains the translated addresses.
     """
     original, reply = view.original, view.reply
-    text = f"{view.protocol} {_side(original.source, original.source_port)} > {_target(original)}"
+    text = (
+        f"{view.protocol} {_format_address(original.source, original.source_port)} "
+        f"> {_format_destination(original)}"
+    )
     if not view.router:
         return text
-    translated = _side(reply.destination, reply.destination_port), _side(reply.source, reply.source_port)
-    source = "" if translated[0] == _side(original.source, original.source_port) else f" as {translated[0]}"
+    translated = (
+        _format_address(reply.destination, reply.destination_port),
+        _format_address(reply.source, reply.source_port),
+    )
+    source = (
+        ""
+        if translated[0] == _format_address(original.source, original.source_port)
+        else f" as {translated[0]}"
+    )
     return (
         text
         + source
         + (
             ""
-            if translated[1] == _side(original.destination, original.destination_port)
+            if translated[1] == _format_address(original.destination, original.destination_port)
             else f" to {translated[1]}"
         )
     )
 
 
-def _target(ends: EndsView) -> str:
+def _format_destination(ends: EndsView) -> str:
     if ends.icmp_type is not None:
         return f"{ends.destination} type {ends.icmp_type}"
-    return _side(ends.destination, ends.destination_port)
+    return _format_address(ends.destination, ends.destination_port)
 
 
-def _side(address: str, port: int | None) -> str:
+def _format_address(address: str, port: int | None) -> str:
     if port is None:
         return address
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"

@@ -20,7 +20,7 @@ class Format(StrEnum):
     NODE_LINK = "node-link"
 
 
-def _format_of(output: Path | None) -> Format:
+def _format_from_suffix(output: Path | None) -> Format:
     """Return the format that the suffix of the output file stands for. The default is YAML."""
     suffix = output.suffix.lower() if output is not None else ""
     return {".json": Format.JSON, ".graphml": Format.GRAPHML}.get(suffix, Format.YAML)
@@ -52,7 +52,7 @@ def convert(
         Format.GRAPHML: networkx_io.dump_graphml,
         Format.NODE_LINK: networkx_io.dump_node_link,
     }
-    to = to or _format_of(output)
+    to = to or _format_from_suffix(output)
     text = dumps[to](read_document(file).topology)
     if output is None:
         print_document(text, markup=to is Format.GRAPHML)

@@ -45,9 +45,9 @@ def run(
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
     gc.disable()  # Pause the garbage collector, because imports create many objects and almost no garbage.
-    from vswitchctl.daemon.switch import opened
+    from vswitchctl.daemon.switch import open_switch
 
-    with opened(settings) as switch:
+    with open_switch(settings) as switch:
         from vswitchctl.daemon import main  # To save time, this import runs while the switch dumps its flows.
 
         gc.freeze()
@@ -65,7 +65,7 @@ def up(ctx: typer.Context, json: JsonOption = False) -> None:
     settings = context.settings(ctx)
     from vswitchctl.daemon import launch
 
-    _report(partial(launch.up, settings), json)
+    _run_and_report(partial(launch.up, settings), json)
 
 
 def restart(ctx: typer.Context, json: JsonOption = False) -> None:
@@ -79,7 +79,7 @@ def restart(ctx: typer.Context, json: JsonOption = False) -> None:
     settings = context.settings(ctx)
     from vswitchctl.daemon import launch
 
-    _report(partial(launch.restart, settings), json)
+    _run_and_report(partial(launch.restart, settings), json)
 
 
 def down(
@@ -99,10 +99,10 @@ def down(
     settings = context.settings(ctx)
     from vswitchctl.daemon import launch
 
-    _report(partial(launch.down, settings, purge), json)
+    _run_and_report(partial(launch.down, settings, purge), json)
 
 
-def _report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:
+def _run_and_report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:
     """Run `work`, and print a message for each step. With --json, print all steps as one document."""
     steps: list[str] = []
     messages: list[str] = []

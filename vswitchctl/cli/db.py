@@ -24,7 +24,7 @@ from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.plurals import counted
 
 if TYPE_CHECKING:
-    from vswitchctl.cluster.backup import Upkeep
+    from vswitchctl.cluster.backup import DatabaseMaintenance
     from vswitchctl.cluster.members import Cluster
     from vswitchctl.model.views.database import ClusterView, MemberView
     from vswitchctl.settings import Settings
@@ -70,7 +70,7 @@ def init(
     The database keeps all its topologies. To add another host, run 'vswitchctl db join' on that host.
     """
     backup_file = _cluster(ctx).init(address, recover=recover)
-    _say(
+    _print_result(
         json,
         {"address": address, "before": backup_file},
         (
@@ -114,7 +114,7 @@ def join(
     if replace and not yes:
         _confirm_losses(cluster, members)
     backup_file = cluster.join(address, members, replace=replace)
-    _say(
+    _print_result(
         json, {"address": address, "before": backup_file}, "this host is a member of the cluster", backup_file
     )
 
@@ -174,7 +174,7 @@ def leave(
     cluster = _cluster(ctx)
     if member is not None:
         cluster.remove(member)
-        _say(json, {"left": member}, f"{member} is no longer a member of the cluster")
+        _print_result(json, {"left": member}, f"{member} is no longer a member of the cluster")
         return
     backup_file = cluster.leave()
     message = (
@@ -182,7 +182,7 @@ def leave(
         if backup_file is not None
         else "this host was the last member, so the database is now a standalone database again"
     )
-    _say(json, {"left": "here", "before": backup_file}, message, backup_file)
+    _print_result(json, {"left": "here", "before": backup_file}, message, backup_file)
     if backup_file is not None:
         note_line(
             "the networks of this host keep working. The daemon now needs a remote connection to the "
@@ -204,24 +204,24 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
     if json:
         print_json(view)
     else:
-        print_text(_summary(view))
+        print_text(_format_summary(view))
         if view.members:
-            print_table(COLUMNS, (_row(member) for member in view.members))
+            print_table(COLUMNS, (_member_row(member) for member in view.members))
         for fault in faults(view):
             print_fault = error_line if fault.level == "error" else warning_line
             print_fault(f"{fault.found}; {fault.remedy}")
         if view.kind != "file":
-            _ask_hosts(ctx)
+            _report_other_hosts(ctx)
     if not view.writable:
         raise typer.Exit(1)
 
 
-def _ask_hosts(ctx: typer.Context) -> None:
+def _report_other_hosts(ctx: typer.Context) -> None:
     """Report damaged database members on other hosts, and hosts with different databases (split brain).
 
     The function queries the daemon, because only the daemons have this information.
     """
-    from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, problem_texts, split_text
+    from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain, problem_texts
 
     try:
         with context.client(ctx) as client:
@@ -231,7 +231,7 @@ def _ask_hosts(ctx: typer.Context) -> None:
         return
     for problem in problem_texts(hosts, context.settings(ctx).host):
         warning_line(problem)
-    split = split_text({view.name: (view.database, view.address) for view in hosts})
+    split = describe_split_brain({view.name: (view.database, view.address) for view in hosts})
     if split:
         error_line(f"{split}; {SPLIT_REMEDY}")
 
@@ -251,7 +251,7 @@ def backup(
     if file.exists():
         raise UserError(f"the file {file} already exists", "choose another file")
     _upkeep(ctx).backup(file)
-    _say(json, {"file": file}, f"{file}: {file.stat().st_size:,} bytes")
+    _print_result(json, {"file": file}, f"{file}: {file.stat().st_size:,} bytes")
 
 
 @group.command()
@@ -275,7 +275,7 @@ def restore(
             abort=True,
         )
     backup_file = _upkeep(ctx).restore(file)
-    _say(
+    _print_result(
         json,
         {"file": file, "before": backup_file},
         f"restored the database from the backup {file}",
@@ -287,7 +287,7 @@ def restore(
 def compact(ctx: typer.Context, json: JsonOption = False) -> None:
     """Remove old transactions from the database file. ovsdb-server also does this automatically."""
     before, after = _upkeep(ctx).compact()
-    _say(
+    _print_result(
         json,
         {"before": before, "after": after},
         f"compacted the database from {before:,} bytes to {after:,} bytes",
@@ -306,22 +306,22 @@ def upgrade(ctx: typer.Context, json: JsonOption = False) -> None:
         if before == after
         else f"upgraded the database schema from version {before} to version {after}"
     )
-    _say(json, {"before": before, "after": after}, message)
+    _print_result(json, {"before": before, "after": after}, message)
 
 
 def _cluster(ctx: typer.Context) -> Cluster:
     from vswitchctl.cluster.members import Cluster
 
-    return Cluster(_settings(ctx))
+    return Cluster(_load_settings_as_root(ctx))
 
 
-def _upkeep(ctx: typer.Context) -> Upkeep:
-    from vswitchctl.cluster.backup import Upkeep
+def _upkeep(ctx: typer.Context) -> DatabaseMaintenance:
+    from vswitchctl.cluster.backup import DatabaseMaintenance
 
-    return Upkeep(_settings(ctx))
+    return DatabaseMaintenance(_load_settings_as_root(ctx))
 
 
-def _settings(ctx: typer.Context) -> Settings:
+def _load_settings_as_root(ctx: typer.Context) -> Settings:
     if os.geteuid() != 0:
         raise UserError(
             "only root can manage the intent database", f"run the command as root: sudo {ctx.command_path}"
@@ -329,7 +329,7 @@ def _settings(ctx: typer.Context) -> Settings:
     return context.settings(ctx)
 
 
-def _say(json: bool, document: dict[str, object], text: str, kept: Path | None = None) -> None:
+def _print_result(json: bool, document: dict[str, object], text: str, kept: Path | None = None) -> None:
     if json:
         print_json(document)
         return
@@ -338,7 +338,7 @@ def _say(json: bool, document: dict[str, object], text: str, kept: Path | None =
         print_text(f"the previous database is saved in the file {kept}")
 
 
-def _summary(view: ClusterView) -> str:
+def _format_summary(view: ClusterView) -> str:
     from vswitchctl.model.views.database import FAILED
 
     schema_and_size = f"schema {view.schema_version}, {view.size:,} bytes"
@@ -357,7 +357,7 @@ def _summary(view: ClusterView) -> str:
     return f"{summary}. The cluster has no majority, so it accepts no changes"
 
 
-def _row(member: MemberView) -> tuple[str, ...]:
+def _member_row(member: MemberView) -> tuple[str, ...]:
     return (
         member.address, member.id, member.role, "yes" if member.reachable else "no",
         "this host" if member.here else "",

@@ -31,33 +31,33 @@ def doctor(
     The checks cover Open vSwitch, the databases, the kernel and the MTUs. Some checks also work if the daemon
     is not running. The exit code is 1 if a check finds an error.
     """
-    views = _findings(ctx)
+    views = _run_checks(ctx)
     if json:
         print_json(views)
     else:
         shown = [view for view in views if everything or view.level != "ok"]
         if shown:
             _print_findings(shown)
-        print_text(_summary(views))
+        print_text(_format_summary(views))
     if any(view.level == "error" for view in views):
         raise typer.Exit(1)
 
 
-def _findings(ctx: typer.Context) -> tuple[FindingView, ...]:
+def _run_checks(ctx: typer.Context) -> tuple[FindingView, ...]:
     from vswitchctl.model.views.doctor import FindingView
 
     try:
         with context.client(ctx) as client:
             return client.list("/doctor", FindingView)
     except Unreachable as error:
-        from vswitchctl.diagnostics.doctor.collect import diagnose_alone
+        from vswitchctl.diagnostics.doctor.collect import diagnose_without_daemon
 
-        return diagnose_alone(context.settings(ctx), error.message)
+        return diagnose_without_daemon(context.settings(ctx), error.message)
 
 
 def _print_findings(views: list[FindingView]) -> None:
     """Print the check results as a table. The severity column comes first, even before the HOST column."""
-    columns, rows = list(COLUMNS), [list(_row(view)) for view in views]
+    columns, rows = list(COLUMNS), [list(_finding_row(view)) for view in views]
     if len({view.host for view in views}) > 1:
         columns.insert(1, "HOST")
         for view, row in zip(views, rows, strict=True):
@@ -65,7 +65,7 @@ def _print_findings(views: list[FindingView]) -> None:
     print_table(columns, rows)
 
 
-def _row(view: FindingView) -> tuple[RenderableType, ...]:
+def _finding_row(view: FindingView) -> tuple[RenderableType, ...]:
     entity = f"{view.topology}/{view.entity}" if view.entity else ""
     location = " ".join(filter(None, (entity, f"({view.source})" if view.source else "")))
     lines = [f"{view.found}" + (f": {location}" if location else "")]
@@ -73,7 +73,7 @@ def _row(view: FindingView) -> tuple[RenderableType, ...]:
     return view.level, view.area, view.check, cell_of_lines(lines)
 
 
-def _summary(views: tuple[FindingView, ...]) -> str:
+def _format_summary(views: tuple[FindingView, ...]) -> str:
     """Return a summary such as '18 checks: 1 error, 2 warnings'."""
     counts = [(sum(view.level == level for view in views), level) for level in ("error", "warning")]
     problems = ", ".join(counted(count, level) for count, level in counts if count)

@@ -77,18 +77,18 @@ def events(
             if json:
                 print_json(views)
             else:
-                _print(console(), views)
+                _print_events(console(), views)
             return
         terminal = console()
         for view in client.follow(query):
             if json:
                 print_text(view.model_dump_json())
             else:
-                _print(terminal, (view,))
+                _print_events(terminal, (view,))
             sys.stdout.flush()
 
 
-def _print(terminal: Console, views: tuple[EventView, ...]) -> None:
+def _print_events(terminal: Console, views: tuple[EventView, ...]) -> None:
     for view in views:
         terminal.print(event_text(view), soft_wrap=True)
 

@@ -216,33 +216,35 @@ def _print_flows(views: tuple[FlowView, ...], fields: str | None, sort: Sort, js
         print_json([view.model_dump(mode="json", include=selected_fields) for view in views])
     elif fields is not None:
         names = [name.strip() for name in fields.split(",") if name.strip()]
-        print_table([name.upper() for name in names], (_cells(view, names) for view in views))
+        print_table([name.upper() for name in names], (_field_cells(view, names) for view in views))
     elif sort is Sort.TABLE:
         _print_by_table(views)
     else:
         print_views(
-            ("BRIDGE", "TABLE", *_COLUMNS), ((view.bridge, view.table, *_row(view)) for view in views), views
+            ("BRIDGE", "TABLE", *_COLUMNS),
+            ((view.bridge, view.table, *_flow_row(view)) for view in views),
+            views,
         )
 
 
 _COLUMNS = ("PRIO", "PACKETS", "PER SECOND", "FLOW", "FOR")
 
 
-def _cells(view: FlowView, names: Sequence[str]) -> list[str]:
+def _field_cells(view: FlowView, names: Sequence[str]) -> list[str]:
     values = (getattr(view, name) for name in names)
     return ["" if value is None else str(value) for value in values]
 
 
-def _row(view: FlowView) -> tuple[str, str, str, str, str]:
+def _flow_row(view: FlowView) -> tuple[str, str, str, str, str]:
     rate = "" if view.packets_per_second is None else f"{view.packets_per_second:g}"
-    return str(view.priority), str(view.packets), rate, _flow(view), _reason(view)
+    return str(view.priority), str(view.packets), rate, _format_flow(view), _format_origin(view)
 
 
-def _flow(view: FlowView) -> str:
+def _format_flow(view: FlowView) -> str:
     return f"{view.drift}: {view.words}" if view.drift else view.words
 
 
-def _reason(view: FlowView) -> str:
+def _format_origin(view: FlowView) -> str:
     """Describe the topology object that a flow implements, such as 'shop/acls/web rule 3 (web.yaml:31)'."""
     rule = f" rule {view.rule}" if view.rule else ""
     source = f" ({view.source})" if view.source else ""
@@ -259,14 +261,14 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
         title = f"{host} {bridge} {table}" if several_hosts else f"{bridge} {table}"
         if terminal:
             print_text(title)
-            print_table(_COLUMNS, map(_row, members))
+            print_table(_COLUMNS, map(_flow_row, members))
         else:
             # Avoid Rich here, because Rich takes 0.2 ms per line and a bridge may have 100,000 flows.
-            print_lines((title, *_lines(members)))
+            print_lines((title, *_plain_lines(members)))
 
 
-def _lines(views: Iterable[FlowView]) -> Iterator[str]:
+def _plain_lines(views: Iterable[FlowView]) -> Iterator[str]:
     for view in views:
         rate = "" if view.packets_per_second is None else f" {view.packets_per_second:g}/s"
-        comment = f"{counted(view.packets, 'packet')}{rate}, {_reason(view)}"
-        yield f"  {view.priority:5} {_flow(view)}  # {comment}"
+        comment = f"{counted(view.packets, 'packet')}{rate}, {_format_origin(view)}"
+        yield f"  {view.priority:5} {_format_flow(view)}  # {comment}"

@@ -56,10 +56,10 @@ def graph(
     """Draw a topology. The formats are text for the terminal, SVG, PNG, DOT, GraphML and node-link JSON."""
     if json and picture not in (None, Picture.JSON):
         raise UserError(f"--json cannot be combined with --format {picture}", "omit one of the two options")
-    output_format = Picture.JSON if json else picture or _by_suffix(output)
+    output_format = Picture.JSON if json else picture or _format_from_suffix(output)
     if output_format is Picture.PNG and output is None and sys.stdout.isatty():
         raise UserError("cannot write a PNG image to a terminal", "add -o topology.png")
-    topology, statuses = _find(ctx, what)
+    topology, statuses = _load_topology(ctx, what)
     if output_format is Picture.TERMINAL and output is None:
         _draw(topology, statuses)
         return
@@ -72,7 +72,7 @@ def graph(
         print_document(data.decode(), markup=output_format is not Picture.JSON)
 
 
-def _by_suffix(output: Path | None) -> Picture:
+def _format_from_suffix(output: Path | None) -> Picture:
     if output is None:
         return Picture.TERMINAL
     if output.suffix not in SUFFIXES:
@@ -83,7 +83,7 @@ def _by_suffix(output: Path | None) -> Picture:
     return SUFFIXES[output.suffix]
 
 
-def _find(ctx: typer.Context, what: str) -> tuple[Topology, dict[str, str]]:
+def _load_topology(ctx: typer.Context, what: str) -> tuple[Topology, dict[str, str]]:
     """Return an applied topology with the status of each object, or load the topology from a file."""
     path = Path(what)
     if (may_be_file(what) or path.exists()) and not _is_applied(ctx, what):

@@ -86,7 +86,14 @@ def history(
         print_json(views)
     elif name is None:
         rows = (
-            (view.topology, str(view.generation), _when(view), view.kind, view.by, _summary(view))
+            (
+                view.topology,
+                str(view.generation),
+                _format_time(view),
+                view.kind,
+                view.by,
+                _format_summary(view),
+            )
             for view in views[-MAX_LISTED:]
         )
         print_table(("TOPOLOGY", *COLUMNS), rows)
@@ -99,7 +106,10 @@ def history(
     else:
         print_table(
             COLUMNS,
-            ((str(view.generation), _when(view), view.kind, view.by, _summary(view)) for view in views),
+            (
+                (str(view.generation), _format_time(view), view.kind, view.by, _format_summary(view))
+                for view in views
+            ),
         )
 
 
@@ -126,7 +136,7 @@ def rollback(
     The command shows the plan, and asks for confirmation before it changes anything.
     """
     with context.client(ctx) as client:
-        number = to if to is not None else _before(name, client.history(name))
+        number = to if to is not None else _previous_generation(name, client.history(name))
         plan = client.plan(client.generation(name, number))
         confirm(plan, f"Roll '{name}' back to generation {number}?", yes, json, verbose)
         operation = client.rollback(name, number, expected_generation=plan.generation)
@@ -136,7 +146,7 @@ def rollback(
             print_faults(client, name)
 
 
-def _before(name: str, views: tuple[GenerationView, ...]) -> int:
+def _previous_generation(name: str, views: tuple[GenerationView, ...]) -> int:
     """Return the number of the previous generation, skipping generations that destroyed the topology."""
     numbers = [view.generation for view in views if view.kind != "destroy" and not view.current]
     if not numbers:
@@ -147,12 +157,12 @@ def _before(name: str, views: tuple[GenerationView, ...]) -> int:
     return numbers[-1]
 
 
-def _summary(view: GenerationView) -> str:
+def _format_summary(view: GenerationView) -> str:
     if view.confirm_by is None:
         return view.summary
     return f"{view.summary} (will be rolled back at {view.confirm_by.astimezone():%H:%M:%S} unless confirmed)"
 
 
-def _when(view: GenerationView) -> str:
+def _format_time(view: GenerationView) -> str:
     """Format the time of a generation in the local time zone."""
     return f"{view.time.astimezone():%Y-%m-%d %H:%M:%S}" if view.time is not None else ""

@@ -18,9 +18,9 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
         f"{counted(view.lost, 'path')}. A path is one kind of traffic from one endpoint to another."
     )
     for line in view.lines:
-        yield from _line(line)
+        yield from _traffic_change_lines(line)
     for mark, nat_paths in (("+", view.outside_gained), ("-", view.outside_lost)):
-        for text in first_lines([path.text for path in nat_paths], MOST_WAYS, "NAT path"):
+        for text in first_lines([path.text for path in nat_paths], MAX_NAT_PATHS, "NAT path"):
             yield f"  {mark} {text}"
     if view.more:
         yield (
@@ -35,7 +35,7 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
     if view.replugged:
         yield (
             "  the change will disconnect or modify the devices or ports of these objects: "
-            f"{_several(view.replugged)}"
+            f"{_join_names(view.replugged)}"
         )
     for bridge in view.bridges:
         label = f"{bridge.bridge}{f' of {bridge.host}' if bridge.host else ''}"
@@ -47,20 +47,23 @@ def impact_lines(view: ImpactView) -> Iterator[str]:
         )
 
 
-def _line(line: ImpactLine) -> Iterator[str]:
+def _traffic_change_lines(line: ImpactLine) -> Iterator[str]:
     mark = "+" if line.gained else "-"
     pairs = counted(line.pairs - 1, "more pair")
     more = f" and {pairs}, {' → '.join(line.networks)}" if line.pairs > 1 else ""
     endpoints = f"{line.source} → {line.to}{more}"
-    yield f"  {mark} {', '.join(_kinds(line.traffic))}: {endpoints}"
-    yield f"      {_decided(line.reason, line.line)}; before: {_decided(line.before, line.before_line)}"
+    yield f"  {mark} {', '.join(_merge_ip_versions(line.traffic))}: {endpoints}"
+    yield (
+        f"      {_format_reason(line.reason, line.line)}; before: "
+        f"{_format_reason(line.before, line.before_line)}"
+    )
 
 
-def _decided(reason: str, line: str | None) -> str:
+def _format_reason(reason: str, line: str | None) -> str:
     return f"{reason} ({line})" if line else reason
 
 
-def _kinds(texts: Sequence[str]) -> list[str]:
+def _merge_ip_versions(texts: Sequence[str]) -> list[str]:
     """Merge the IPv4 and IPv6 variants of each kind of traffic into one name, such as 'tcp 80'."""
     names: dict[str, list[str]] = {}
     for text in texts:
@@ -68,12 +71,12 @@ def _kinds(texts: Sequence[str]) -> list[str]:
     return [name if len(variants) > 1 else variants[0] for name, variants in names.items()]
 
 
-MOST_NAMES = 8
-MOST_WAYS = 20
+MAX_NAMES = 8
+MAX_NAT_PATHS = 20
 
 
-def _several(names: Sequence[str]) -> str:
-    more = len(names) - MOST_NAMES
-    return ", ".join(names[:MOST_NAMES]) + (
+def _join_names(names: Sequence[str]) -> str:
+    more = len(names) - MAX_NAMES
+    return ", ".join(names[:MAX_NAMES]) + (
         f" and {more} more (add --json to list all names)" if more > 0 else ""
     )

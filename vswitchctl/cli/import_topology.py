@@ -68,7 +68,9 @@ def import_libvirt(
         raise UserError("--plug works only when you import several hosts", "add --all-hosts")
     with context.client(ctx) as client:
         if not all_hosts:
-            _write(client.one("GET", "/vms:discover", Topology, name=name, tenant=tenant), output, json)
+            _write_topology(
+                client.one("GET", "/vms:discover", Topology, name=name, tenant=tenant), output, json
+            )
             return
         hosts = [host.name for host in client.hosts()]
     parts: dict[str, Topology] = {}
@@ -84,7 +86,7 @@ def import_libvirt(
             "; ".join(missing) or "the daemon knows no hosts",
             "to check the hosts, run: vswitchctl show hosts",
         )
-    _join(parts, name, output, json, plug=plug)
+    _merge_and_write(parts, name, output, json, plug=plug)
     for note in missing:
         note_line(note)
 
@@ -131,14 +133,16 @@ def import_hosts(
                 "give only files that were written by 'vswitchctl import libvirt --name HOST'",
             )
         parts[part.name] = part
-    _join(parts, name, output, json, plug=plug)
+    _merge_and_write(parts, name, output, json, plug=plug)
 
 
-def _join(parts: Mapping[str, Topology], name: str, output: Path | None, json: bool, *, plug: bool) -> None:
+def _merge_and_write(
+    parts: Mapping[str, Topology], name: str, output: Path | None, json: bool, *, plug: bool
+) -> None:
     from vswitchctl.vms.import_hosts import join_hosts
 
     topology, notes = join_hosts(parts, name, plug=plug)
-    _write(topology, output, json)
+    _write_topology(topology, output, json)
     for note in notes:
         note_line(note)
 
@@ -182,13 +186,13 @@ def import_graph(
         )
     imported = import_graph(file, name=name, tenant=tenant)
     topology = imported.document.require()
-    _write(topology, output, json or (output is not None and output.suffix.lower() == ".json"))
+    _write_topology(topology, output, json or (output is not None and output.suffix.lower() == ".json"))
     print_findings(imported.document.warnings)
     for note in imported.notes:
         note_line(note)
 
 
-def _write(topology: Topology, output: Path | None, json: bool) -> None:
+def _write_topology(topology: Topology, output: Path | None, json: bool) -> None:
     from vswitchctl.topology.formats.networkx_io import dump_json, dump_yaml
 
     text = (dump_json if json else dump_yaml)(topology)

@@ -160,9 +160,11 @@ def init(
         )
     elif to_stdout:
         print_document(text)
-        print_lines(_checks(proposal), err=True)
+        print_lines(_check_lines(proposal), err=True)
     else:
-        print_lines([*_summary(proposal, file, schema), *_checks(proposal), *_next_steps(proposal, file)])
+        print_lines(
+            [*_summary_lines(proposal, file, schema), *_check_lines(proposal), *_next_steps(proposal, file)]
+        )
 
 
 def _default_name(file: Path, template: Template) -> str:
@@ -184,7 +186,7 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
     daemon = context.daemon_at(ctx)
     try:
         with Client(daemon) as client:
-            return {host.name: _ip_of(host.address) for host in client.hosts()}
+            return {host.name: _parse_host_ip(host.address) for host in client.hosts()}
     except VswitchctlError as error:
         # Do not warn if the local daemon is not running, which is normal during the first setup.
         if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
@@ -192,7 +194,7 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
         return {}
 
 
-def _ip_of(endpoint: str) -> str:
+def _parse_host_ip(endpoint: str) -> str:
     """Return the IP address in a host's ADDRESS:PORT.
 
     The result is empty if ADDRESS is a DNS name, a loopback address or the unspecified address.
@@ -204,7 +206,7 @@ def _ip_of(endpoint: str) -> str:
     return ""
 
 
-def _summary(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
+def _summary_lines(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
     from vswitchctl.cli.starter.templates import network_names
 
     request, uplink, outside = proposal.request, proposal.uplink, proposal.outside
@@ -221,7 +223,7 @@ def _summary(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[st
         yield f"Your editor can use the schema {schema} to complete and check the topology file."
 
 
-def _checks(proposal: Proposal) -> Iterator[str]:
+def _check_lines(proposal: Proposal) -> Iterator[str]:
     if proposal.checks:
         yield from ("", "Check these points, which are marked CHECK in the file:")
     for check in proposal.checks:

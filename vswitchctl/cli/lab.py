@@ -74,7 +74,7 @@ def up(
 
     _require_root()
     document = read_document(file)
-    lab, report = Lab(name or document.topology.name), _progress()
+    lab, report = Lab(name or document.topology.name), _create_reporter()
 
     def planned(running: LabPlan | None) -> LabPlan:
         source_file = str(file.resolve())
@@ -89,10 +89,10 @@ def up(
             f"vswitchctl lab down {lab.name}"
         )
         raise
-    _print([lab], json)
+    _print_labs([lab], json)
 
 
-def _progress() -> Report:
+def _create_reporter() -> Report:
     terminal = console(err=True)
     return lambda host, step: terminal.print(f"{host}: {step}", soft_wrap=True)
 
@@ -136,7 +136,7 @@ def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report)
 def down(lab: LabArgument, json: JsonOption = False) -> None:
     """Stop and delete a lab, in whatever state it is."""
     _require_root()
-    selected_lab = _find(lab)
+    selected_lab = _find_lab(lab)
     selected_lab.down()
     if json:
         print_json({"removed": selected_lab.name})
@@ -154,21 +154,21 @@ def execute(
 ) -> None:
     """Run a command on a host of the lab, and exit with the command's exit code."""
     # The user may type `--` before the command. Click passes `--` on as the first word, so remove that word.
-    raise typer.Exit(_run(lab, host, command[1:] if command[0] == "--" else command, {}))
+    raise typer.Exit(_run_on_host(lab, host, command[1:] if command[0] == "--" else command, {}))
 
 
 @group.command()
 def shell(lab: LabArgument, host: HostArgument) -> None:
     """Open a shell on a host of the lab."""
     prompt = {"PS1": rf"\u@{host}:\w\$ "}
-    raise typer.Exit(_run(lab, host, ["bash", "--norc"], prompt))
+    raise typer.Exit(_run_on_host(lab, host, ["bash", "--norc"], prompt))
 
 
-def _run(name: str, host: str, command: list[str], more: dict[str, str]) -> int:
+def _run_on_host(name: str, host: str, command: list[str], more: dict[str, str]) -> int:
     from vswitchctl.lab.inside import run_inside
 
     _require_root()
-    machine, environment = _find(name).inside(host)
+    machine, environment = _find_lab(name).inside(host)
     return run_inside(machine, command, {**environment, **more})
 
 
@@ -180,7 +180,7 @@ def ui(lab: LabArgument, port: PortOption = 0) -> None:
     ui'). The command runs until you press Ctrl-C.
     """
     _require_root()
-    serve_lab_page(_find(lab), port)
+    serve_lab_page(_find_lab(lab), port)
 
 
 @group.command("list", help="List the labs and their hosts. This command is the same as `lab status`.")
@@ -206,10 +206,10 @@ def status(
     from vswitchctl.lab.lab import labs
 
     _require_root()
-    _print([_find(lab)] if lab else list(labs()), json)
+    _print_labs([_find_lab(lab)] if lab else list(labs()), json)
 
 
-def _find(name: str) -> Lab:
+def _find_lab(name: str) -> Lab:
     """Find a lab by its name or by the topology file from which the lab was started."""
     from vswitchctl.lab.lab import labs
 
@@ -286,10 +286,10 @@ def fail(
             ),
             "see vswitchctl lab fail --help",
         )
-    selected_lab = _find(lab)
+    selected_lab = _find_lab(lab)
     selected_lab.fail(LabFault(kind=what, hosts=(host,) if other is None else (host, other)))
     if json:
-        _print([selected_lab], json)
+        _print_labs([selected_lab], json)
 
 
 @group.command()
@@ -300,22 +300,22 @@ def heal(lab: LabArgument, json: JsonOption = False) -> None:
     hosts and daemons keep their stored state.
     """
     _require_root()
-    selected_lab = _find(lab)
-    selected_lab.heal(_progress())
-    _print([selected_lab], json)
+    selected_lab = _find_lab(lab)
+    selected_lab.heal(_create_reporter())
+    _print_labs([selected_lab], json)
 
 
-def _print(labs: list[Lab], json: bool) -> None:
+def _print_labs(labs: list[Lab], json: bool) -> None:
     views = [lab.view() for lab in labs]
     if json:
         print_json(views)
     elif not views:
         print_text("there are no labs; to start a lab, run: vswitchctl lab up FILE")
     else:
-        print_table(COLUMNS, (row for view in views for row in _rows(view)))
+        print_table(COLUMNS, (row for view in views for row in _host_rows(view)))
 
 
-def _rows(view: LabView) -> Iterator[tuple[str, ...]]:
+def _host_rows(view: LabView) -> Iterator[tuple[str, ...]]:
     if view.unknown:
         yield (view.name, *("-" for _ in COLUMNS[1:-1]), view.unknown)
     for host in view.hosts:
@@ -323,10 +323,12 @@ def _rows(view: LabView) -> Iterator[tuple[str, ...]]:
             "-" if pid is None else str(pid)
             for pid in (host.pid, host.daemon, host.ovs, host.db, host.libvirt)
         )
-        faults = ", ".join(_words(fault, host.name) for fault in view.faults if host.name in fault.hosts)
+        faults = ", ".join(
+            _format_fault(fault, host.name) for fault in view.faults if host.name in fault.hosts
+        )
         yield view.name, host.name, *pids, host.address, faults
 
 
-def _words(fault: LabFault, host: str) -> str:
+def _format_fault(fault: LabFault, host: str) -> str:
     peers = [name for name in fault.hosts if name != host]
     return f"{fault.kind} to {peers[0]}" if peers else fault.kind

@@ -17,7 +17,7 @@ from vswitchctl.cli.commands import Commands
 from vswitchctl.cli.common.context import Invocation, invocation
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
-INTERRUPTED = 130
+EXIT_INTERRUPTED = 130
 """The exit code after Ctrl-C. The value is 128 + SIGINT, which is the convention of sh(1)."""
 
 GC_THRESHOLD = 200_000
@@ -121,39 +121,40 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run one command and return its exit code. Print a user error as one line on standard error."""
     state = Invocation()
-    if completion.VARIABLE in os.environ:
+    if completion.COMPLETION_VARIABLE in os.environ:
         completion.prepare()
     try:
         config_file.load(os.environ)
         code = app(arguments, prog_name="vswitchctl", standalone_mode=False, obj=state)
         sys.stdout.flush()
     except _CommandLineError as error:
-        return _report(
-            UserError(error.format_message().replace("Value error, ", "").rstrip("."), _usage(error)), state
+        return _handle_error(
+            UserError(error.format_message().replace("Value error, ", "").rstrip("."), _help_hint(error)),
+            state,
         )
     except VswitchctlError as error:
-        return _report(error, state)
+        return _handle_error(error, state)
     except BrokenPipeError:
-        return _reader_gone()
+        return _handle_broken_pipe()
     except OSError as error:
-        return _report(UserError(_os_error(error)), state)
+        return _handle_error(UserError(_format_os_error(error)), state)
     except (KeyboardInterrupt, typer.Abort):
-        return INTERRUPTED
-    _name_missing(state)
+        return EXIT_INTERRUPTED
+    _warn_of_missing_hosts(state)
     return code if isinstance(code, int) and code else int(bool(state.missing))
 
 
-def _report(error: VswitchctlError, state: Invocation) -> int:
+def _handle_error(error: VswitchctlError, state: Invocation) -> int:
     from vswitchctl.cli.common.output import report_error
 
     try:
         report_error(error, json=state.json)
     except BrokenPipeError:
-        return _reader_gone()
-    return INTERRUPTED if isinstance(error, Aborted) else 1
+        return _handle_broken_pipe()
+    return EXIT_INTERRUPTED if isinstance(error, Aborted) else 1
 
 
-def _name_missing(state: Invocation) -> None:
+def _warn_of_missing_hosts(state: Invocation) -> None:
     """Print a warning for each host whose data is missing from the result."""
     from vswitchctl.cli.common.output import warning_line
 
@@ -162,7 +163,7 @@ def _name_missing(state: Invocation) -> None:
         warning_line(f"the result contains no data from {missing}: {reason}")
 
 
-def _reader_gone() -> int:
+def _handle_broken_pipe() -> int:
     """Handle a pipe that its reader (such as `head`) has closed, and return the exit code.
 
     Standard output is redirected to /dev/null, so that the interpreter's final flush does not fail.
@@ -172,12 +173,12 @@ def _reader_gone() -> int:
     return 1
 
 
-def _usage(error: Any) -> str:
+def _help_hint(error: Any) -> str:
     context = getattr(error, "ctx", None)
     return f"see {context.command_path} --help" if context is not None else "see vswitchctl --help"
 
 
-def _os_error(error: OSError) -> str:
+def _format_os_error(error: OSError) -> str:
     prefix = f"{error.filename}: " if error.filename else ""
     return f"{prefix}{error.strerror or error}"
 

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.common import OnHost
     from vswitchctl.model.views.connections import MeterView, QueueView
 
-METERS = ("BRIDGE", "METER", "FOR", "LIMIT", "BURST", "PACKETS", "DROPPED", "SOURCE")
-QUEUES = ("BRIDGE", "PORT", "QOS", "QUEUE", "FOR", "SETTINGS", "PACKETS", "BYTES", "OWNER")
+METER_COLUMNS = ("BRIDGE", "METER", "FOR", "LIMIT", "BURST", "PACKETS", "DROPPED", "SOURCE")
+QUEUE_COLUMNS = ("BRIDGE", "PORT", "QOS", "QUEUE", "FOR", "SETTINGS", "PACKETS", "BYTES", "OWNER")
 
 
 def meters(
@@ -42,20 +42,24 @@ def meters(
     with context.client(ctx) as client:
         if queues:
             views = client.list("/queues", QueueView, bridge=bridge)
-            print_json(views) if json else _print(QUEUES, [_queue(view) for view in views], views)
+            print_json(views) if json else _print_rows(
+                QUEUE_COLUMNS, [_queue_row(view) for view in views], views
+            )
         else:
             limits = client.list("/meters", MeterView, bridge=bridge)
-            print_json(limits) if json else _print(METERS, [_meter(view) for view in limits], limits)
+            print_json(limits) if json else _print_rows(
+                METER_COLUMNS, [_meter_row(view) for view in limits], limits
+            )
 
 
-def _print(columns: tuple[str, ...], rows: list[tuple[str, ...]], views: Sequence[OnHost]) -> None:
+def _print_rows(columns: tuple[str, ...], rows: list[tuple[str, ...]], views: Sequence[OnHost]) -> None:
     if rows:
         print_views(columns, rows, views)
     else:
-        console(err=True).print("no queues" if columns is QUEUES else "no meters")
+        console(err=True).print("no queues" if columns is QUEUE_COLUMNS else "no meters")
 
 
-def _meter(view: MeterView) -> tuple[str, ...]:
+def _meter_row(view: MeterView) -> tuple[str, ...]:
     limit = f"{view.limits} {view.direction}: " if view.limits else ""
     unit = {"kbps": "kbit", "pps": "packets"}.get(view.unit, "")
     return (
@@ -66,7 +70,7 @@ def _meter(view: MeterView) -> tuple[str, ...]:
     )  # fmt: skip
 
 
-def _queue(view: QueueView) -> tuple[str, ...]:
+def _queue_row(view: QueueView) -> tuple[str, ...]:
     settings = " ".join(f"{name}={value}" for name, value in sorted(view.config.items()))
     return (
         view.bridge, view.port, view.qos, "" if view.queue is None else str(view.queue),

@@ -139,15 +139,15 @@ def migrate(
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
         leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
-    with context.client(ctx) as client, context.client(ctx) as abort_client, _bars() as bars:
+    with context.client(ctx) as client, context.client(ctx) as abort_client, _create_progress_bars() as bars:
         bar = bars.add_task(domain, total=None, said="")
         with ended_by_interrupt(lambda: abort_client.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
             for progress in client.migrate(domain, request):
-                _show(bars, bar, progress)
+                _update_bar(bars, bar, progress)
     if json:
         print_json(progress)
     elif progress.total:
-        print_text(f"{domain} now runs on host {to}; the migration took {_duration(progress)}")
+        print_text(f"{domain} now runs on host {to}; the migration took {_format_duration(progress)}")
     else:
         print_text(f"{domain} is now on host {to}")
     for note in () if json else progress.notes:
@@ -205,20 +205,24 @@ def evacuate(
         leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
     results: dict[str, EvacuationProgress] = {}
-    with context.client(ctx, host) as client, context.client(ctx, host) as abort_client, _bars() as bars:
+    with (
+        context.client(ctx, host) as client,
+        context.client(ctx, host) as abort_client,
+        _create_progress_bars() as bars,
+    ):
         tasks: dict[str, TaskID] = {}
         with ended_by_interrupt(lambda: abort_client.send("DELETE", "/evacuation")):
             for step in client.evacuate(request):
                 results[step.guest] = step
                 if step.guest not in tasks:
                     tasks[step.guest] = bars.add_task(step.guest, total=None, said="")
-                _show(bars, tasks[step.guest], step)
+                _update_bar(bars, tasks[step.guest], step)
     if json:
         print_json(tuple(results.values()))
     elif results:
         print_table(
             ("VM", "TO", "RESULT"),
-            ((result.guest, result.to, _result(result)) for result in results.values()),
+            ((result.guest, result.to, _format_result(result)) for result in results.values()),
         )
     else:
         print_text(f"host {host} has no VMs")
@@ -226,17 +230,17 @@ def evacuate(
         raise typer.Exit(1)
 
 
-def _result(one: EvacuationProgress) -> str:
-    return one.error or "; ".join((f"{one.phase}, after {_duration(one)}", *one.notes))
+def _format_result(one: EvacuationProgress) -> str:
+    return one.error or "; ".join((f"{one.phase}, after {_format_duration(one)}", *one.notes))
 
 
-def _duration(last: MigrationProgress) -> str:
+def _format_duration(last: MigrationProgress) -> str:
     if last.downtime_ms is None:
         return f"{last.seconds:.1f} s"
     return f"{last.seconds:.1f} s (VM downtime: {last.downtime_ms} ms)"
 
 
-def _bars() -> Progress:
+def _create_progress_bars() -> Progress:
     """Create a progress display that shows the migration phase and the copied memory of each VM."""
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
@@ -250,7 +254,7 @@ def _bars() -> Progress:
     return Progress(*columns, console=terminal, transient=True, disable=not terminal.is_terminal)
 
 
-def _show(bars: Progress, bar: TaskID, step: MigrationProgress) -> None:
+def _update_bar(bars: Progress, bar: TaskID, step: MigrationProgress) -> None:
     copied = (step.total - step.remaining) / MIB
     label = f"{step.phase}, memory copied: {copied:.0f} of {step.total / MIB:.0f} MiB"
     if step.downtime_ms is not None:

@@ -36,7 +36,7 @@ STEP_LABELS = {
 }
 """Maps each migration step to its label in the table. The JSON output uses the keys instead."""
 
-BAR = 28
+TIMELINE_WIDTH = 28
 """The width of the timeline in characters, chosen so that the table fits in 80 columns.
 
 The full width represents the time until the VM ran on the destination host.
@@ -77,7 +77,7 @@ def migrations(
     if json:
         print_json(views if migration is None else view)
     elif migration is None:
-        print_table(COLUMNS, map(_row, views))
+        print_table(COLUMNS, map(_migration_row, views))
     else:
         _print_steps(view)
 
@@ -91,19 +91,23 @@ def _vm_name(view: MigrationView) -> str:
     return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
 
 
-def _row(view: MigrationView) -> Sequence[str]:
-    left, took = sum(view.left.values()), "" if view.open else _duration(view.took_ms)
+def _migration_row(view: MigrationView) -> Sequence[str]:
+    left, took = sum(view.left.values()), "" if view.open else _format_ms(view.took_ms)
     return (
-        view.id, _when(view), _vm_name(view), view.from_host, view.to_host, _words(view.outcome),
+        view.id, _format_start(view), _vm_name(view), view.from_host, view.to_host,
+        _replace_hyphens(view.outcome),
         took, f"{view.connections}, {left} left" if left else str(view.connections),
     )  # fmt: skip
 
 
 def _print_steps(view: MigrationView) -> None:
-    title = f"migration of {_vm_name(view)} from {view.from_host} to {view.to_host}, started {_when(view)}"
-    print_text(f"{title}: {_words(view.outcome)}{view.reason and f' ({view.reason})'}")
+    title = (
+        f"migration of {_vm_name(view)} from {view.from_host} to "
+        f"{view.to_host}, started {_format_start(view)}"
+    )
+    print_text(f"{title}: {_replace_hyphens(view.outcome)}{view.reason and f' ({view.reason})'}")
     print_text("")
-    print_table(STEP_COLUMNS, _steps(view))
+    print_table(STEP_COLUMNS, _step_rows(view))
     print_text("")
     print_text(along(view))
     if view.macs:
@@ -117,13 +121,16 @@ def _print_steps(view: MigrationView) -> None:
         print_text(f"the VM was paused for {view.paused_ms} ms")
 
 
-def _steps(view: MigrationView) -> Iterator[Sequence[str]]:
+def _step_rows(view: MigrationView) -> Iterator[Sequence[str]]:
     """Yield a table row for each migration step, with a bar that shows the time since the previous step."""
     phase, previous_ms = "", 0
     for step in view.steps:
-        start, end = (min(BAR, round(BAR * ms / max(1, view.took_ms))) for ms in (previous_ms, step.at_ms))
+        start, end = (
+            min(TIMELINE_WIDTH, round(TIMELINE_WIDTH * ms / max(1, view.took_ms)))
+            for ms in (previous_ms, step.at_ms)
+        )
         bar = " " * start + "━" * (end - start)
-        yield "" if step.phase == phase else step.phase, STEP_LABELS[step.step], _duration(step.at_ms), bar
+        yield "" if step.phase == phase else step.phase, STEP_LABELS[step.step], _format_ms(step.at_ms), bar
         phase, previous_ms = step.phase, step.at_ms
 
 
@@ -138,14 +145,14 @@ def along(view: MigrationView) -> str:
     return f"{transferred}. {left}"
 
 
-def _words(text: str) -> str:
+def _replace_hyphens(text: str) -> str:
     return text.replace("-", " ")
 
 
-def _duration(ms: int) -> str:
+def _format_ms(ms: int) -> str:
     return f"{ms} ms" if ms < 10_000 else f"{ms / 1000:.1f} s"
 
 
-def _when(view: MigrationView) -> str:
+def _format_start(view: MigrationView) -> str:
     """Format the start time of a migration in the local time zone."""
     return f"{view.began.astimezone():%Y-%m-%d %H:%M:%S}"

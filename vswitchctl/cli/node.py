@@ -12,7 +12,7 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
-from vswitchctl.cli.plan import CHANGES, VerboseOption, show_plan
+from vswitchctl.cli.plan import EXIT_CHANGES, VerboseOption, show_plan
 
 if TYPE_CHECKING:
     from vswitchctl.model.document.node_change import NodeDocument
@@ -101,7 +101,7 @@ def put(
             return list(client.topology(topology).document.tenants)
 
     document, source = load_node(file, name, stored_tenants)
-    _change(ctx, topology, name, document, source, dry_run, timeout if wait else None, json, verbose)
+    _change_node(ctx, topology, name, document, source, dry_run, timeout if wait else None, json, verbose)
 
 
 def remove(
@@ -118,10 +118,10 @@ def remove(
 
     The command fails if the topology still refers to the node.
     """
-    _change(ctx, topology, name, None, "", dry_run, timeout if wait else None, json, verbose)
+    _change_node(ctx, topology, name, None, "", dry_run, timeout if wait else None, json, verbose)
 
 
-def _change(
+def _change_node(
     ctx: typer.Context,
     topology: str,
     name: str,
@@ -143,4 +143,4 @@ def _change(
 def exit_with_plan(plan: PlanView, json: bool, verbose: bool) -> NoReturn:
     """Print the plan of a dry run, and exit with the exit code of `vswitchctl plan`."""
     print_json(plan) if json else show_plan(plan, verbose=verbose)
-    raise typer.Exit(0 if plan.empty else CHANGES)
+    raise typer.Exit(0 if plan.empty else EXIT_CHANGES)

@@ -23,7 +23,7 @@ from vswitchctl.errors import Conflict, UserError
 
 if TYPE_CHECKING:
     from vswitchctl.model.state.host_facts import CertificateFact
-    from vswitchctl.pki.authority import Issued
+    from vswitchctl.pki.authority import IssuedCertificate
 
 STDOUT = Path("-")
 
@@ -108,7 +108,7 @@ def issue(
     By default, the command writes a tar archive. Copy the archive to that host, and unpack it there with 'tar
     -x -f HOST.tar -C /var/lib/vswitchctl/pki'.
     """
-    from vswitchctl.pki.authority import issue, place
+    from vswitchctl.pki.authority import issue, write_certificate_files
     from vswitchctl.pki.directory import Directory
 
     settings = context.settings(ctx)
@@ -123,8 +123,8 @@ def issue(
                 "omit --here",
             )
         issued = issue(pki, settings.host, addresses or (), days)
-        place(pki.path, issued)
-        _tell(settings.host, issued, pki.path, json)
+        write_certificate_files(pki.path, issued)
+        _print_issued(settings.host, issued, pki.path, json)
         return
     if host is None:
         raise UserError(
@@ -140,11 +140,11 @@ def issue(
             ),
             "give a file with --output, or pipe the output to tar -x",
         )
-    _check_free(target)
+    _refuse_overwrite(target)
     issued = issue(pki, host, addresses or (), days)
-    _hand_over(issued, target)
+    _write_credentials(issued, target)
     if target != STDOUT:
-        _tell(host, issued, target, json)
+        _print_issued(host, issued, target, json)
 
 
 @group.command()
@@ -161,7 +161,9 @@ def rotate(ctx: typer.Context, days: DaysOption = 397, json: JsonOption = False)
     from vswitchctl.pki.directory import Directory
 
     settings = context.settings(ctx)
-    _tell(settings.host, rotate(Directory(settings.pki_dir), settings.host, days), settings.pki_dir, json)
+    _print_issued(
+        settings.host, rotate(Directory(settings.pki_dir), settings.host, days), settings.pki_dir, json
+    )
 
 
 @group.command()
@@ -175,28 +177,28 @@ def show(ctx: typer.Context, json: JsonOption = False) -> None:
     settings, now = context.settings(ctx), time.time()
     facts = list(certificate_facts(settings))
     if json:
-        print_json([_document(fact, days_left(fact, now)) for fact in facts])
+        print_json([_certificate_json(fact, days_left(fact, now)) for fact in facts])
         return
     if not facts:
         raise UserError(
             f"there is no certificate in the directory {settings.pki_dir}",
             "to create a certificate authority (CA), run: vswitchctl pki init",
         )
-    print_table(COLUMNS, (_row(fact, days_left(fact, now)) for fact in facts))
+    print_table(COLUMNS, (_certificate_row(fact, days_left(fact, now)) for fact in facts))
     for fact in facts:
         for _, problem, remedy in faults(fact, now):
             warning_line(f"{fact.path} {problem}; {remedy}")
 
 
-def _check_free(target: Path) -> None:
+def _refuse_overwrite(target: Path) -> None:
     """Raise Conflict if writing to `target` would overwrite an existing archive or host key."""
     key_file = target if target.suffix == ".tar" else target / "host.key"
     if target != STDOUT and key_file.exists():
         raise Conflict(f"the file {key_file} already exists", "give another file or directory with --output")
 
 
-def _hand_over(issued: Issued, target: Path) -> None:
-    from vswitchctl.pki.authority import archive, place
+def _write_credentials(issued: IssuedCertificate, target: Path) -> None:
+    from vswitchctl.pki.authority import archive, write_certificate_files
     from vswitchctl.pki.private_file import write_private
 
     if target == STDOUT:
@@ -204,10 +206,10 @@ def _hand_over(issued: Issued, target: Path) -> None:
     elif target.suffix == ".tar":
         write_private(target, archive(issued))
     else:
-        place(target, issued)
+        write_certificate_files(target, issued)
 
 
-def _tell(host: str, issued: Issued, where: Path, json: bool) -> None:
+def _print_issued(host: str, issued: IssuedCertificate, where: Path, json: bool) -> None:
     if json:
         print_json(
             {"host": host, "names": list(issued.names), "expires": issued.expires, "where": str(where)}
@@ -216,20 +218,20 @@ def _tell(host: str, issued: Issued, where: Path, json: bool) -> None:
         print_text(f"wrote the certificate of host {host} to {where}, valid until {issued.expires:%Y-%m-%d}")
 
 
-def _row(fact: CertificateFact, left: int) -> tuple[str, ...]:
+def _certificate_row(fact: CertificateFact, left: int) -> tuple[str, ...]:
     if fact.unknown:
         return str(fact.path), fact.host, "", "", ""
-    return str(fact.path), fact.name, f"{_date(fact):%Y-%m-%d}", str(left), ", ".join(fact.names)
+    return str(fact.path), fact.name, f"{_expiry_date(fact):%Y-%m-%d}", str(left), ", ".join(fact.names)
 
 
-def _document(fact: CertificateFact, left: int) -> dict[str, object]:
+def _certificate_json(fact: CertificateFact, left: int) -> dict[str, object]:
     if fact.unknown:
         return {"file": str(fact.path), "error": fact.unknown}
     return {
-        "file": str(fact.path), "name": fact.name, "names": list(fact.names), "expires": _date(fact),
+        "file": str(fact.path), "name": fact.name, "names": list(fact.names), "expires": _expiry_date(fact),
         "days_left": left, "of_key": fact.key, "of_ca": fact.ca,
     }  # fmt: skip
 
 
-def _date(fact: CertificateFact) -> datetime:
+def _expiry_date(fact: CertificateFact) -> datetime:
     return datetime.fromtimestamp(fact.expires, UTC)

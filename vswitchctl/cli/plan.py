@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from vswitchctl.model.views.plan import ChangeView, DeclaredPlan, FlowCount, PlanView
 
-CHANGES = 2
+EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
 
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
@@ -72,7 +72,7 @@ def plan(
         print_json(view)
     else:
         show_plan(view, verbose=verbose or flows, document=document)
-    raise typer.Exit(0 if view.empty else CHANGES)
+    raise typer.Exit(0 if view.empty else EXIT_CHANGES)
 
 
 def declared_part(view: PlanView) -> DeclaredPlan | None:
@@ -123,7 +123,7 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
         for change in (change for change in changes if change.kind == kind):
             mark, style = MARKS[change.action]
             label = Text.assemble((change.name, style), (f" on {change.host}" if change.host else "", "dim"))
-            table.add_row(Text(f"  {mark}", style=style), label, _why(change))
+            table.add_row(Text(f"  {mark}", style=style), label, _format_reason(change))
         terminal.print(Text(kind, style="bold"))
         terminal.print(table)
 
@@ -215,7 +215,7 @@ def flow_total(view: PlanView) -> int:
     return sum(count.add + count.change + count.remove for count in view.flows)
 
 
-def _why(change: ChangeView) -> str:
+def _format_reason(change: ChangeView) -> str:
     parts = (change.detail, change.reason, f"({change.source})" if change.source else "")
     return "  ".join(part for part in parts if part)
 

@@ -52,7 +52,10 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
             yield [(f"{mark} {_title(change)}", style), (_details(change, verbose), "")]
         elif seen[group] == MAX_LINES + 1:
             more = totals[group] - MAX_LINES
-            yield [(mark, style), (f" {_more(more, change.kind)} to {change.action}; {_HINT}", "")]
+            yield [
+                (mark, style),
+                (f" {_format_omitted(more, change.kind)} to {change.action}; {_VERBOSE_HINT}", ""),
+            ]
 
 
 def change_text(change: DeclaredChange) -> str:
@@ -106,7 +109,10 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
         for change in selected if verbose else selected[:MAX_LINES]:
             yield [(f"  {word:6} ", style), (_traffic_text(change), "")]
         if not verbose and len(selected) > MAX_LINES:
-            yield [(f"  {word:6} ", style), (f"{_more(len(selected) - MAX_LINES, 'line')}; {_HINT}", "")]
+            yield [
+                (f"  {word:6} ", style),
+                (f"{_format_omitted(len(selected) - MAX_LINES, 'line')}; {_VERBOSE_HINT}", ""),
+            ]
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
@@ -142,13 +148,13 @@ def first_lines(lines: Sequence[str], limit: int, noun: str) -> list[str]:
     """Return at most `limit` lines, and then a line that says how many are omitted and how to see them."""
     if len(lines) <= limit:
         return list(lines)
-    return [*lines[:limit], f"{_more(len(lines) - limit, noun)}; --json lists all"]
+    return [*lines[:limit], f"{_format_omitted(len(lines) - limit, noun)}; --json lists all"]
 
 
-_HINT: Final = "--verbose lists all"
+_VERBOSE_HINT: Final = "--verbose lists all"
 
 
-def _more(count: int, noun: str) -> str:
+def _format_omitted(count: int, noun: str) -> str:
     return f"and {counted(count, f'more {noun}')}"
 
 
@@ -169,7 +175,7 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
     text = field.new or field.old or ""
     if verbose or len(text) <= MAX_VALUE_LENGTH:
         return text
-    return f"{text[:MAX_VALUE_LENGTH]}... ({_HINT})"
+    return f"{text[:MAX_VALUE_LENGTH]}... ({_VERBOSE_HINT})"
 
 
 def _traffic_text(change: TrafficChange) -> str:
@@ -178,7 +184,8 @@ def _traffic_text(change: TrafficChange) -> str:
         text += f", NAT address {change.nat_address}"
     if change.pairs > 1:
         text += (
-            f", {_more(change.pairs - 1, 'pair')} (source network: {change.networks[0]}, destination "
+            f", {_format_omitted(change.pairs - 1, 'pair')} (source network: "
+            f"{change.networks[0]}, destination "
             f"network: {change.networks[1]})"
         )
     return text

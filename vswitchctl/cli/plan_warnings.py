@@ -27,7 +27,7 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
     warnings = (
         match["text"] if match else warning
         for warning, match in zip(view.warnings, matches, strict=True)
-        if not (match and _is_among(match["text"], printed))
+        if not (match and _was_printed(match["text"], printed))
     )
     return list(dict.fromkeys(warnings))
 
@@ -41,7 +41,7 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
     return [str(finding) for finding in validate_submitted(topology)]
 
 
-def _is_among(text: str, printed: Sequence[str]) -> bool:
+def _was_printed(text: str, printed: Sequence[str]) -> bool:
     """Return whether a warning has already been printed.
 
     The comparison ignores the key path at the start of the warning. That path can differ between the file and

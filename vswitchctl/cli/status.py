@@ -91,7 +91,9 @@ def _print_problem(problem: ProblemView) -> None:
     from rich.text import Text
 
     console().print(Text.assemble(status_text(problem.severity), f": {problem.reason}"), soft_wrap=True)
-    place = [f"{'host' if len(problem.hosts) == 1 else 'hosts'} {_some(problem.hosts)}"] * bool(problem.hosts)
+    place = [f"{'host' if len(problem.hosts) == 1 else 'hosts'} {_join_names(problem.hosts)}"] * bool(
+        problem.hosts
+    )
     place += [f"{problem.topology}/{problem.entity}"] * bool(problem.entity)
     place += [problem.source] if problem.source else []
     lines = [f"  Where:  {'; '.join(place)}"] if place else []
@@ -99,7 +101,7 @@ def _print_problem(problem: ProblemView) -> None:
     print_lines([*lines, *([f"  Remedy: {problem.remedy}"] if problem.remedy else []), ""])
 
 
-def _some(names: tuple[str, ...]) -> str:
+def _join_names(names: tuple[str, ...]) -> str:
     omitted = len(names) - MAX_LISTED
     return ", ".join(names[:MAX_LISTED]) + (
         f" and {omitted} more (add --json to list all names)" if omitted > 0 else ""

@@ -85,7 +85,7 @@ def create(
 
     from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role
 
-    lifetime = None if expires is None else _seconds(expires)
+    lifetime = None if expires is None else _parse_lifetime(expires)
     try:
         request = NewToken(role=Role(role), tenant=tenant, name=name, lifetime=lifetime)
     except ValidationError as error:
@@ -95,7 +95,7 @@ def create(
     with context.client(ctx) as client:
         token = client.one("POST", "/tokens", CreatedToken, request)
         if output is not None:
-            _keep(client, token, output)
+            _save_token(client, token, output)
     if json:
         # If the secret was written to a file, keep the secret out of the terminal's scrollback.
         print_json(token.model_dump(mode="json", exclude={"secret"} if output is not None else None))
@@ -122,7 +122,7 @@ def list_tokens(ctx: typer.Context, json: JsonOption = False) -> None:
     if json:
         print_json(tokens)
         return
-    print_table(COLUMNS, (_row(token) for token in tokens))
+    print_table(COLUMNS, (_token_row(token) for token in tokens))
 
 
 @group.command()
@@ -144,7 +144,7 @@ def revoke(
         print_text(f"revoked {token}")
 
 
-def _keep(client: Client, made: CreatedToken, output: Path) -> None:
+def _save_token(client: Client, made: CreatedToken, output: Path) -> None:
     """Write a new token to a file. If the write fails, revoke the token and raise UserError."""
     from vswitchctl.pki.private_file import write_private
 
@@ -158,7 +158,7 @@ def _keep(client: Client, made: CreatedToken, output: Path) -> None:
         ) from error
 
 
-def _row(token: TokenView) -> tuple[str, ...]:
+def _token_row(token: TokenView) -> tuple[str, ...]:
     expires = f"{token.expires:%Y-%m-%d %H:%M}" if token.expires is not None else "never"
     used = f"{token.last_used:%Y-%m-%d %H:%M}" if token.last_used is not None else ""
     return (
@@ -167,7 +167,7 @@ def _row(token: TokenView) -> tuple[str, ...]:
     )  # fmt: skip
 
 
-def _seconds(text: str) -> int:
+def _parse_lifetime(text: str) -> int:
     """Convert a lifetime such as '30d' to seconds. Raise UserError if the lifetime is invalid."""
     from vswitchctl.model.views.tokens import LIFETIME_MAX
 

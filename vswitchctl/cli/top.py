@@ -74,7 +74,7 @@ def top(
     screen. With --once, the command prints a single measurement.
     """
     with context.client(ctx) as client:
-        readings = _readings(client, by.value, sort, interval)
+        readings = _poll_rates(client, by.value, sort, interval)
         if once:
             views = next(readings)
             if json:
@@ -83,12 +83,12 @@ def top(
                 print_views(columns(by), [row(view, by) for view in views], views)
         elif json or not sys.stdout.isatty():
             for views in readings:
-                _print(views, by, json)
+                _print_rates(views, by, json)
         else:
-            _live(readings, by)
+            _show_live_table(readings, by)
 
 
-def _readings(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterator[tuple[TopView, ...]]:
+def _poll_rates(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterator[tuple[TopView, ...]]:
     from vswitchctl.cli.reconnect import Reconnect
     from vswitchctl.model.views.top import TopView
 
@@ -116,7 +116,7 @@ def ordered(views: Sequence[TopView], sort: Sort) -> tuple[TopView, ...]:
     return tuple(sorted(views, key=lambda view: (keys[sort](view), view.name)))
 
 
-def _print(views: Sequence[TopView], by: By, json: bool) -> None:
+def _print_rates(views: Sequence[TopView], by: By, json: bool) -> None:
     if json:
         from pydantic_core import to_json
 
@@ -126,21 +126,21 @@ def _print(views: Sequence[TopView], by: By, json: bool) -> None:
     sys.stdout.flush()
 
 
-def _live(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
+def _show_live_table(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
     from rich.live import Live
 
     terminal = console()
     with Live(console=terminal, screen=True, auto_refresh=False) as live:
         for views in readings:
             max_rows = max(1, terminal.height - 2)
-            table = _table(views[:max_rows], by)
+            table = _build_table(views[:max_rows], by)
             if len(views) > max_rows:
                 table.caption = f"{max_rows:,} of {len(views):,} rows are shown; --once lists all rows"
                 table.caption_justify = "left"
             live.update(table, refresh=True)
 
 
-def _table(views: Sequence[TopView], by: By) -> Table:
+def _build_table(views: Sequence[TopView], by: By) -> Table:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")

@@ -9,7 +9,7 @@ import typer
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json
-from vswitchctl.cli.trace_live import BLOCKED, watch
+from vswitchctl.cli.trace_live import EXIT_BLOCKED, watch
 from vswitchctl.cli.trace_text import print_flows, print_stages
 from vswitchctl.errors import UserError
 
@@ -183,7 +183,7 @@ def trace(
             "the command needs the source of the packet",
             "give the source as the argument FROM, or add --live",
         )
-    protocol, port = _asked(tcp, udp, sctp, icmp, frame)
+    protocol, port = _select_protocol(tcp, udp, sctp, icmp, frame)
     if version == 5:
         raise UserError("there is no IP version 5", "use --ip 4 or --ip 6")
     request = TraceRequest(
@@ -201,10 +201,10 @@ def trace(
     else:
         print_stages(view)
     if not view.delivered:
-        raise typer.Exit(BLOCKED)
+        raise typer.Exit(EXIT_BLOCKED)
 
 
-def _asked(
+def _select_protocol(
     tcp: int | None, udp: int | None, sctp: int | None, icmp: bool, frame: bool
 ) -> tuple[Protocol, int | None]:
     """Return the protocol and destination port. Raise UserError if the options select several protocols."""
@@ -220,7 +220,7 @@ def _asked(
     return selected[0] if selected else ("icmp", None)
 
 
-OF_ONE_PACKET = (
+SINGLE_PACKET_OPTIONS = (
     "tcp", "udp", "sctp", "icmp", "frame", "version", "size", "established", "ct_state", "connection",
 )  # fmt: skip
 """The options that describe a single packet to trace, and therefore cannot be combined with --live."""
@@ -229,7 +229,7 @@ OF_ONE_PACKET = (
 def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: str) -> LiveQuery:
     from vswitchctl.model.views.trace import LIVE_SECONDS, LiveQuery
 
-    if any(ctx.params[name] not in (None, False, "") for name in OF_ONE_PACKET):
+    if any(ctx.params[name] not in (None, False, "") for name in SINGLE_PACKET_OPTIONS):
         raise UserError(
             (
                 "you cannot combine --live with options that describe a single packet. Use --packet to "

@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
     from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
-BLOCKED = 2
+EXIT_BLOCKED = 2
 """The exit code of `trace` if a packet or its reply is dropped."""
 
 COLUMNS = ("PACKETS", "PER SECOND", "FROM", "PACKET", "TABLE", "VERDICT")
 
-MOST_ROWS = 100
+MAX_ROWS = 100
 """The maximum number of rows in the live table.
 
 The table keeps the most recently dropped kinds of packets.
@@ -43,7 +43,7 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
         else:
             drop_count = _print_rows(drops) if console().is_terminal else _print_lines(drops)
     if drop_count:
-        raise typer.Exit(BLOCKED)
+        raise typer.Exit(EXIT_BLOCKED)
     if not json:
         print_text(f"no packets were dropped in {counted(query.timeout, 'second')}")
 
@@ -65,7 +65,7 @@ def _print_lines(found: Iterator[DroppedPacket]) -> int:
             f"  dropped in table {view.table} of bridge {bridge}, source: {view.entered}, packet: "
             f"{view.packet}"
         )
-        print_text(f"  {_counted(view)}")
+        print_text(f"  {_format_counters(view)}")
         sys.stdout.flush()
     return count
 
@@ -74,7 +74,7 @@ def _on_host(view: DroppedPacket) -> str:
     return f" on host {view.host}" if view.host else ""
 
 
-def _counted(view: DroppedPacket) -> str:
+def _format_counters(view: DroppedPacket) -> str:
     count = counted(view.packets, "packet")
     clauses = [f"{count}, {view.packets_per_second:g} per second"]
     if view.left_out:
@@ -87,18 +87,18 @@ def _print_rows(found: Iterator[DroppedPacket]) -> int:
     from rich.live import Live
 
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
-    with Live(_table(rows), console=console(), auto_refresh=False) as live:
+    with Live(_build_table(rows), console=console(), auto_refresh=False) as live:
         for view in found:
             key = view.bridge + view.host, view.entered, view.packet
             rows.pop(key, None)
             rows[key] = view
-            if len(rows) > MOST_ROWS:
+            if len(rows) > MAX_ROWS:
                 del rows[next(iter(rows))]
-            live.update(_table(rows), refresh=True)
+            live.update(_build_table(rows), refresh=True)
     return len(rows)
 
 
-def _table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
+def _build_table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")

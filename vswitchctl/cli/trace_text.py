@@ -52,10 +52,10 @@ def print_flows(view: TraceView) -> None:
     print_text(view.sentence)
     for title, path in (("request", view.forth), ("reply", view.back)):
         if path is not None and path.hops:
-            _print_way(title, path)
+            _print_path(title, path)
 
 
-def _print_way(title: str, way: Way) -> None:
+def _print_path(title: str, way: Way) -> None:
     """Print the flows of one direction. Omit flows that merely pass every packet to the next table."""
     print_lines(("", f"{title}: {way.packet}"))
     print_table(
@@ -66,7 +66,7 @@ def _print_way(title: str, way: Way) -> None:
                 hop.bridge,
                 hop.table,
                 hop.words,
-                _reason(hop),
+                _format_origin(hop),
             )
             for number, hop in enumerate(way.hops)
             if hop.match or number == way.decided or number == len(way.hops) - 1
@@ -74,7 +74,7 @@ def _print_way(title: str, way: Way) -> None:
     )
 
 
-def _reason(hop: Hop) -> str:
+def _format_origin(hop: Hop) -> str:
     """Return the origin of a flow, such as 'web-acl/acls/web rule 3 (web.yaml:31)'."""
     return " ".join(
         filter(

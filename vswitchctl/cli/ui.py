@@ -74,14 +74,14 @@ def ui(
     from vswitchctl.cli.common.client import Client
 
     if build:
-        _build()
+        _install_graph_library()
         return
     address = context.daemon_at(ctx)
     _require_built()
     with Client(address) as client:
         # Test the connection now, because an error is easier to read in the terminal than in the web UI.
         client.topologies()
-    _serve(_daemon(address), port, open_browser)
+    _serve(_create_http_client(address), port, open_browser)
 
 
 def serve_lab_page(lab: Lab, port: int) -> None:
@@ -116,7 +116,7 @@ def serve_lab_page(lab: Lab, port: int) -> None:
     _serve(httpx.AsyncClient(transport=transport, base_url="http://vswitchctl", timeout=timeout), port)
 
 
-def _build() -> None:
+def _install_graph_library() -> None:
     from vswitchctl.page import graph_library
 
     try:
@@ -137,7 +137,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     """Serve the web UI of a daemon until Ctrl-C. Raise Conflict if the port is in use."""
     import uvicorn
 
-    from vswitchctl.page.local import OPEN, local_page
+    from vswitchctl.page.local import ONE_TIME_CODE_PATH, local_page
 
     key, code = secrets.token_urlsafe(24), secrets.token_urlsafe(24)
     app = local_page(daemon, key, code)
@@ -154,11 +154,11 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):
-        webbrowser.open(f"{origin}{OPEN}{code}")
+        webbrowser.open(f"{origin}{ONE_TIME_CODE_PATH}{code}")
     server.run(sockets=[listener])
 
 
-def _daemon(where: Path | Remote) -> httpx.AsyncClient:
+def _create_http_client(where: Path | Remote) -> httpx.AsyncClient:
     """Create an HTTP client for the daemon. Raise UserError if the URL, token or CA file is invalid."""
     import ssl
 

@@ -59,12 +59,12 @@ def _summary(topology: Topology) -> str:
 def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
     """Return the flow counts of the ACLs, and an error for each limit on flows that is exceeded."""
     from vswitchctl.compiler.flow_limits import limit_errors
-    from vswitchctl.features.acl.flow_budget import acl_costs, over_budget
+    from vswitchctl.features.acl.flow_budget import acl_costs, check_acl_costs
     from vswitchctl.topology.loading.marked_data import place_in
 
     topology = document.topology
     if topology is None:
         return (), ()
     costs, sources = acl_costs(topology), document.sources
-    budget_errors = over_budget(costs, lambda path: place_in(sources, topology, path))
+    budget_errors = check_acl_costs(costs, lambda path: place_in(sources, topology, path))
     return costs, (*budget_errors, *limit_errors(topology, sources))

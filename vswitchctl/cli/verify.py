@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 
-MOST_DIFFERENCES = 40
+MAX_DIFFERENCES = 40
 
 ENDPOINTS_HELP = (
     "Give the name of an endpoint, a node, a network or a tenant. You can specify a VM in the form "
@@ -76,9 +76,9 @@ def verify(
 
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
     with context.client(ctx) as client:
-        view = _result(client, request)
+        view = _run_verification(client, request)
         if probe:
-            view = _probed(client, view, request)
+            view = _add_probe_results(client, view, request)
         mirror_lines = _mirror_lines(client, view) if view.mirror_ports else []
     if json:
         print_json(view)
@@ -97,17 +97,17 @@ def verify(
         for protection in view.protections.failed
     ]
     for line in (
-        *first_lines(list(map(difference_line, view.differences)), MOST_DIFFERENCES, "difference"),
+        *first_lines(list(map(difference_line, view.differences)), MAX_DIFFERENCES, "difference"),
         *mirror_lines,
-        *first_lines(list(map(blocked_line, view.blocked)), MOST_DIFFERENCES, "fault"),
-        *first_lines(protection_lines, MOST_DIFFERENCES, "faulty protection"),
+        *first_lines(list(map(blocked_line, view.blocked)), MAX_DIFFERENCES, "fault"),
+        *first_lines(protection_lines, MAX_DIFFERENCES, "faulty protection"),
     ):
         error_line(line)
     if not view.holds:
         raise typer.Exit(1)
 
 
-def _result(client: Client, request: VerifyRequest) -> VerifyView:
+def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
     """Run the verification and return its result. On a terminal, show the progress in the meantime."""
     view = None
     terminal = console(err=True)
@@ -133,9 +133,9 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
     ]
 
 
-def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
+def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
-    from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, ends_of
+    from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, select_endpoints
     from vswitchctl.topology.queries.vm_references import parse_reference
 
     topology = client.topology(view.topology).document
@@ -143,7 +143,8 @@ def _probed(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyV
     # Skip names of the form NETWORK/DOMAIN. VMs take no part in probes, and only the daemon can resolve such
     # a name.
     sources, targets = (
-        [] if parse_reference(text or "") else ends_of(matrix, text) for text in (request.source, request.to)
+        [] if parse_reference(text or "") else select_endpoints(matrix, text)
+        for text in (request.source, request.to)
     )
     probe, differences = probe_differences(matrix, sources, targets, request.limit)
     return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})

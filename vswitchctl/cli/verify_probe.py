@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, in_words
+from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, explain_verdict
 from vswitchctl.diagnostics.verification.probe import observe
-from vswitchctl.diagnostics.verification.probe_traffic import ProbeReplies, ProbeRequest, asks, probe_traffic
-from vswitchctl.diagnostics.verification.sample import SampledPacket, chosen
+from vswitchctl.diagnostics.verification.probe_traffic import (
+    ProbeReplies,
+    ProbeRequest,
+    build_probe_requests,
+    probe_traffic,
+)
+from vswitchctl.diagnostics.verification.sample import SampledPacket, choose_sample
 from vswitchctl.drivers.netns import NETNS_DIR
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import HOME, placement
@@ -38,13 +43,13 @@ def probe_differences(
     absent = _namespaces_elsewhere(topology)
     senders = [endpoint for endpoint in senders if split_end(endpoint)[0] not in absent]
     local = {endpoint for endpoint in receivers if split_end(endpoint)[0] not in absent}
-    sample = chosen(implied, senders, receivers, limit)
+    sample = choose_sample(implied, senders, receivers, limit)
     test_cases = [
         (packet.source, packet.to, implied.traffic[packet.traffic])
         for packet in sample.questions
         if packet.to in local or _is_allowed_ping(implied, packet)
     ]
-    packets = asks(topology, test_cases)
+    packets = build_probe_requests(topology, test_cases)
     traffic_index = {traffic: index for index, traffic in enumerate(implied.traffic)}
     expected = {
         probe: [
@@ -59,8 +64,8 @@ def probe_differences(
         absent=absent,
     )
     differences = [
-        *_by_packets(implied, packets, replies, traffic_index),
-        *_by_frames(implied, senders, sorted(local), absent),
+        *_compare_ip_probes(implied, packets, replies, traffic_index),
+        *_compare_frame_probes(implied, senders, sorted(local), absent),
     ]
     view = ProbeView(
         asked=len(packets) - len(replies.unasked),
@@ -84,12 +89,12 @@ def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
                 f"--probe sends packets from the namespaces of this host, but topology '{topology.name}' "
                 "has no namespace on this host"
             ),
-            f"run the command on {_host_words(topology, absent)}, or leave out --probe",
+            f"run the command on {_format_hosts(topology, absent)}, or leave out --probe",
         )
     return absent if topology.hosts else frozenset()
 
 
-def _host_words(topology: Topology, nodes: Collection[str]) -> str:
+def _format_hosts(topology: Topology, nodes: Collection[str]) -> str:
     places = placement(topology)
     hosts = sorted({places.get(node, "") for node in nodes} - {HOME, ""})
     return f"host {' or '.join(hosts)}" if hosts else "the host that has the topology's namespaces"
@@ -99,7 +104,7 @@ def _not_probed(topology: Topology, absent: Collection[str]) -> str:
     return (
         "This command cannot send probes from namespaces on other hosts. Those namespaces were tested only "
         "as ping destinations. To send probes from those namespaces, run the command on "
-        f"{_host_words(topology, absent)}."
+        f"{_format_hosts(topology, absent)}."
     )
 
 
@@ -112,7 +117,7 @@ def _verdict(implied: ExpectedMatrix, ask: ProbeRequest, to: str, number: Mappin
     return implied.verdicts(ask.source, to)[number[ask.traffic]]
 
 
-def _by_packets(
+def _compare_ip_probes(
     implied: ExpectedMatrix,
     packets: Mapping[ProbeRequest, Sequence[str]],
     heard: ProbeReplies,
@@ -129,10 +134,12 @@ def _by_packets(
             if (endpoint in responders) != implied.verdicts(probe.source, endpoint)[packet.traffic].reaches:
                 others = ", ".join(sorted(responders - {endpoint}))
                 outcome = f"replies come from {others}" if others else "no endpoint replies"
-                yield _view(implied, packet, f"{endpoint} replies" if endpoint in responders else outcome)
+                yield _build_difference(
+                    implied, packet, f"{endpoint} replies" if endpoint in responders else outcome
+                )
 
 
-def _by_frames(
+def _compare_frame_probes(
     implied: ExpectedMatrix, asking: Sequence[str], asked: Sequence[str], absent: Collection[str]
 ) -> Iterator[DifferenceView]:
     frame = len(implied.traffic) - 1
@@ -154,10 +161,10 @@ def _by_frames(
                 if pair in received
                 else f"endpoint {pair[1]} did not receive the frame"
             )
-            yield _view(implied, SampledPacket(*pair, frame), outcome)
+            yield _build_difference(implied, SampledPacket(*pair, frame), outcome)
 
 
-def _view(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
+def _build_difference(implied: ExpectedMatrix, question: SampledPacket, found: str) -> DifferenceView:
     verdict = implied.verdicts(question.source, question.to)[question.traffic]
     source, to = implied.endpoints[question.source], implied.endpoints[question.to]
     return DifferenceView(
@@ -165,7 +172,7 @@ def _view(implied: ExpectedMatrix, question: SampledPacket, found: str) -> Diffe
         to=question.to,
         traffic=implied.traffic[question.traffic].text,
         expected=verdict.reaches,
-        reason=in_words(verdict, source, to),
+        reason=explain_verdict(verdict, source, to),
         shown_by="packets",
         found=found,
     )

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 ALL, SOME, NONE, DIFFERS, SELF = "✓", "◐", "·", "✗", ""
 
-MOST_COLUMNS = 16
+MAX_COLUMNS = 16
 """The maximum number of columns in a reachability matrix, chosen to fit an 80-column terminal.
 
 If a tenant has more endpoints, the matrix shows groups of endpoints instead.
 """
 
-MOST_LINES = 20
+MAX_LINES = 20
 
 MAX_NAMED_PAIRS = 3
 
@@ -50,7 +50,7 @@ class Axis(NamedTuple):
 def print_view(view: VerifyView) -> None:
     for tenant in dict.fromkeys(group.tenant for group in view.groups):
         _print_tenant(view, tenant)
-    _print_lines(_partly(view))
+    _print_lines(_blocked_traffic_lines(view))
     _print_lines(path.text for path in view.outside)
     for line in isolation_lines(view.isolation):
         print_text(line)
@@ -82,10 +82,10 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     cells = {(cell.source, cell.to): cell for cell in view.cells}
     tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
     reached = {to for source, to in cells if source in tenant_groups} | tenant_groups
-    rows, columns = _axis(view, tenant_groups), _axis(view, reached)
+    rows, columns = _build_axis(view, tenant_groups), _build_axis(view, reached)
     failed_pairs = {(difference.source, difference.to) for difference in view.differences}
     failed_pairs.update(pair for blocked in view.blocked for pair in blocked.pairs)
-    if len(columns) > MOST_COLUMNS:
+    if len(columns) > MAX_COLUMNS:
         print_text(
             f"tenant {tenant}: the reachability matrix is too wide to print, because it has "
             f"{len(columns)} endpoint groups; use --json to get the matrix"
@@ -97,7 +97,7 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
     print_table(
         (f"tenant {tenant}", *numbers.values()),
         (
-            (name, *(_mark(view, cells, row, column, failed_pairs) for column in columns))
+            (name, *(_cell_symbol(view, cells, row, column, failed_pairs) for column in columns))
             for name, row in zip(names, rows, strict=True)
         ),
     )
@@ -106,10 +106,10 @@ def _print_tenant(view: VerifyView, tenant: str) -> None:
         print_text(f"  endpoints of other tenants: {', '.join(others)}")
 
 
-def _axis(view: VerifyView, groups: Iterable[int]) -> list[Axis]:
+def _build_axis(view: VerifyView, groups: Iterable[int]) -> list[Axis]:
     numbers = sorted(groups)
     ends = [Axis(end, number, frozenset({end})) for number in numbers for end in view.groups[number].members]
-    if len(ends) <= MOST_COLUMNS:
+    if len(ends) <= MAX_COLUMNS:
         return ends
     return [
         Axis(_group_label(view.groups[number].members), number, frozenset(view.groups[number].members))
@@ -121,7 +121,7 @@ def _group_label(members: Sequence[str]) -> str:
     return members[0] if len(members) == 1 else f"{members[0]} +{len(members) - 1}"
 
 
-def _mark(
+def _cell_symbol(
     view: VerifyView,
     cells: dict[tuple[int, int], CellView],
     row: Axis,
@@ -136,11 +136,11 @@ def _mark(
         return SELF
     if cell is None:
         return NONE
-    reaches = [cell.reaches[number] for number in _counted(view, cell)]
+    reaches = [cell.reaches[number] for number in _relevant_traffic(view, cell)]
     return ALL if reaches and all(reaches) else SOME if any(reaches) else NONE
 
 
-def _counted(view: VerifyView, cell: CellView) -> list[int]:
+def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
     """Return the indexes of the traffic kinds that determine the symbol of a matrix cell.
 
     Non-IP frames are included only if no IP packet can be traced between the endpoints.
@@ -149,28 +149,28 @@ def _counted(view: VerifyView, cell: CellView) -> list[int]:
     return [index for index in traceable if view.traffic[index].version] or traceable
 
 
-def _partly(view: VerifyView) -> Iterator[str]:
+def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
     """Yield lines that explain which traffic is blocked between two endpoint groups, and why.
 
     A pair of groups is listed if only some traffic passes, or if ACL rules block all traffic.
     """
     for cell in view.cells:
-        numbers = _counted(view, cell)
+        numbers = _relevant_traffic(view, cell)
         passing = [number for number in numbers if cell.reaches[number]]
         stopped = [number for number in numbers if not cell.reaches[number]]
         if not stopped or not (passing or any(cell.why[number] in BY_RULES for number in stopped)):
             continue
         a, b = (_group_label(view.groups[number].members) for number in (cell.source, cell.to))
-        yield f"{a} → {b}: {_names(view.traffic, passing) or 'nothing'}"
+        yield f"{a} → {b}: {_format_traffic(view.traffic, passing) or 'nothing'}"
         reasons: dict[str, list[int]] = {}
         for number in stopped:
             line = f" ({cell.sources[number]})" if cell.sources[number] else ""
             reasons.setdefault(f"{cell.reasons[number]}{line}", []).append(number)
         for reason, numbers in reasons.items():
-            yield f"    not {_names(view.traffic, numbers)}: {reason}"
+            yield f"    not {_format_traffic(view.traffic, numbers)}: {reason}"
 
 
-def _names(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
+def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
     """Format traffic kinds, such as 'icmp, tcp 80 (IPv4)'. Omit the IP version if all versions apply."""
     versions: dict[str, list[int]] = {}
     for number in numbers:
@@ -183,7 +183,7 @@ def _names(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
 
 
 def _print_lines(lines: Iterable[str]) -> None:
-    for line in first_lines(list(lines), MOST_LINES, "line"):
+    for line in first_lines(list(lines), MAX_LINES, "line"):
         print_text(line)
 
 
@@ -233,7 +233,7 @@ def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
     If many pairs are proven to be isolated, a single line summarizes those pairs.
     """
     isolated = [result for result in found if result.status == "holds"]
-    many = len(isolated) > MOST_LINES
+    many = len(isolated) > MAX_LINES
     for result in found:
         if not (many and result.status == "holds"):
             yield isolation_line(result)

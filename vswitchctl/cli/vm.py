@@ -72,7 +72,7 @@ def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
     if json:
         print_json(views)
         return
-    rows = [(view, row) for view in views for row in _rows(view, health)]
+    rows = [(view, row) for view in views for row in _vm_rows(view, health)]
     print_views(VM_COLUMNS, [row for _, row in rows], [view for view, _ in rows])
     _print_reasons(views)
     for part in health.values():
@@ -92,15 +92,15 @@ def _read_health(client: Client) -> NicHealth:
     return {(part.host, part.topology, part.entity): part for part in parts}
 
 
-def _rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
+def _vm_rows(view: VmView, health: NicHealth) -> Iterator[Sequence[str | Text]]:
     head = (view.domain, view.state or "not defined")
     for nic in view.nics:
-        yield (*head, *_nic(nic, health.get((view.host, nic.topology, nic.entity))))
+        yield (*head, *_nic_cells(nic, health.get((view.host, nic.topology, nic.entity))))
     if not view.nics:
         yield (*head, "", "", "", "", "", "", "", "")
 
 
-def _nic(nic: NicView, part: HealthView | None) -> Sequence[str | Text]:
+def _nic_cells(nic: NicView, part: HealthView | None) -> Sequence[str | Text]:
     status = status_text(nic.status) if nic.status is not None else "not declared"
     origin = f" ({nic.addresses_from})" if nic.addresses_from not in ("", "topology") else ""
     entity = f"{nic.topology}/{nic.entity}" if nic.topology else ""

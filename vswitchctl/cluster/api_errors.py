@@ -35,7 +35,7 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
     "internal-error": InternalError,
 }
 
-UNREACHABLE: Final = "Unreachable-Hosts"
+UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
 """This HTTP header names the hosts whose items are missing from a list response.
 
 The header's value is a list of strings, each with a `reason` parameter (RFC 9651, Lists).
@@ -60,7 +60,7 @@ class Reply:
             yield from self.content
 
 
-class Answered(Protocol):
+class HttpResponse(Protocol):
     """The interface that HTTP responses from httpx and `cli/common/http_connection.py` share."""
 
     @property
@@ -71,7 +71,7 @@ class Answered(Protocol):
     def content(self) -> bytes: ...
 
 
-def error_of(answer: Answered) -> VswitchctlError:
+def error_from_response(answer: HttpResponse) -> VswitchctlError:
     """Convert an HTTP error response that contains a problem document into an exception."""
     try:
         problem = Problem.model_validate_json(answer.content)
@@ -80,14 +80,14 @@ def error_of(answer: Answered) -> VswitchctlError:
             f"the daemon replied with HTTP status {answer.status_code} and gave no reason",
             "see the log of the daemon",
         )
-    return error_in(problem)
+    return error_from_problem(problem)
 
 
-def error_in(problem: Problem) -> VswitchctlError:
+def error_from_problem(problem: Problem) -> VswitchctlError:
     """Convert a problem document (RFC 9457) into the matching exception."""
     kind = problem.type.rpartition(":")[2]
     if kind == "invalid-topology":
-        return InvalidTopology(tuple(_finding(item) for item in problem.findings))
+        return InvalidTopology(tuple(_parse_finding(item) for item in problem.findings))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
     if problem.status == 404:  # An older release returns 404 without a type for a route that it lacks.
@@ -95,7 +95,7 @@ def error_in(problem: Problem) -> VswitchctlError:
     return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)
 
 
-def _finding(item: dict[str, Any]) -> object:
+def _parse_finding(item: dict[str, Any]) -> object:
     # This import is deferred because it loads networkx, which is needed only for topology errors.
     from vswitchctl.topology.document import Finding
 
@@ -105,19 +105,19 @@ def _finding(item: dict[str, Any]) -> object:
         return item.get("message", item)
 
 
-_UNREACHABLE = re.compile(r'("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?')
+_UNREACHABLE_HOST_PATTERN = re.compile(r'("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\\]|\\.)*"))?')
 
 
-def unreachable_hosts(answer: Answered) -> dict[str, str]:
+def unreachable_hosts(answer: HttpResponse) -> dict[str, str]:
     """Return the hosts that are missing from a list response, with the reason for each host.
 
     The reason is an empty string if the response gives no reason.
     """
-    matches = _UNREACHABLE.findall(answer.headers.get(UNREACHABLE, ""))
+    matches = _UNREACHABLE_HOST_PATTERN.findall(answer.headers.get(UNREACHABLE_HOSTS_HEADER, ""))
     return {json.loads(host): json.loads(reason or '""') for host, reason in matches}
 
 
-def cause(error: BaseException | None, kind: type[E]) -> E | None:
+def find_cause(error: BaseException | None, kind: type[E]) -> E | None:
     """Return the first exception of type `kind` in the chain of causes that starts at `error`.
 
     An OSError without an errno is skipped.

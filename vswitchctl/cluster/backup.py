@@ -19,13 +19,13 @@ from vswitchctl.drivers.processes.database_copy import (
     replace_rows,
     write_file,
 )
-from vswitchctl.drivers.processes.database_file import is_clustered, numbers, run_tool
+from vswitchctl.drivers.processes.database_file import is_clustered, parse_version, run_tool
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.settings import Settings
 
 
-class Upkeep:
+class DatabaseMaintenance:
     """Runs maintenance tasks on the intent database that this host serves."""
 
     def __init__(self, settings: Settings) -> None:
@@ -55,7 +55,7 @@ class Upkeep:
         Unreachable.
         """
         schema = read_schema(self._remote, DATABASE)
-        rows = self._rows_of(path, schema)
+        rows = self._read_backup_rows(path, schema)
         previous_content = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
         self.backup(previous_content)
         replace_rows(self._remote, schema, rows)
@@ -80,7 +80,7 @@ class Upkeep:
         """
         self._server.check_exists()
         old_version, new_version = self._server.upgrade_schema()
-        if numbers(old_version) > numbers(new_version):
+        if parse_version(old_version) > parse_version(new_version):
             raise UserError(
                 (
                     f"the database has schema version {old_version}, which is newer than schema version "
@@ -91,7 +91,7 @@ class Upkeep:
         grant_roles(self._remote)
         return old_version, new_version
 
-    def _rows_of(self, path: Path, schema: Schema) -> Rows:
+    def _read_backup_rows(self, path: Path, schema: Schema) -> Rows:
         """Read the rows of a backup and convert them to `schema`. Raises UserError."""
         if not path.is_file() or is_clustered(path):
             raise UserError(
@@ -99,7 +99,7 @@ class Upkeep:
                 "use a file that 'vswitchctl db backup' created",
             )
         version, served_version = run_tool("db-version", str(path)).strip(), schema["version"]
-        if numbers(version) > numbers(served_version):
+        if parse_version(version) > parse_version(served_version):
             raise UserError(
                 (
                     f"the backup {path} has schema version {version}, which is newer than schema version "

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import socket
 
-from vswitchctl.cluster.members import CONNECT_SECONDS, LEAVE_SECONDS, Cluster
-from vswitchctl.drivers.processes.directory_lock import exclusive
+from vswitchctl.cluster.members import CONNECT_TIMEOUT, LEAVE_SECONDS, Cluster
+from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
-from vswitchctl.drivers.processes.member_file import addresses_in
+from vswitchctl.drivers.processes.member_file import read_member_addresses
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.document.ovsdb_addresses import member_address
 from vswitchctl.settings import Settings
@@ -26,7 +26,7 @@ class Departure:
 
     def other_members(self) -> dict[str, bool]:
         """Return the address of each other member, and whether that member is running. Raises UserError."""
-        addresses = addresses_in(self._server.file) if self.is_member else ()
+        addresses = read_member_addresses(self._server.file) if self.is_member else ()
         if len(addresses) < 2:
             return {}
         own_address = self._server.address()
@@ -45,13 +45,13 @@ class Departure:
             raise Unreachable(f"too many other members are unreachable: {', '.join(stopped)}")
         self._settings.make_directories()
         try:
-            with exclusive(self._settings.run_dir):
+            with lock_directory(self._settings.run_dir):
                 self._server.start()
             # If the cluster has elected no leader after this wait, Cluster.leave reports the reason.
             self._server.wait(LEAVE_SECONDS, "==", {"connected": True})
             Cluster(self._settings).leave()
         finally:
-            with exclusive(self._settings.run_dir):
+            with lock_directory(self._settings.run_dir):
                 self._server.down()
         return True
 
@@ -59,7 +59,7 @@ class Departure:
 def _is_listening(address: str) -> bool:
     member = member_address(address)
     try:
-        socket.create_connection((str(member.address), member.port), CONNECT_SECONDS).close()
+        socket.create_connection((str(member.address), member.port), CONNECT_TIMEOUT).close()
     except OSError:
         return False
     return True

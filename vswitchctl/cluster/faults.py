@@ -11,17 +11,17 @@ from typing import Final, Literal, NamedTuple
 
 from vswitchctl.model.views.database import FAILED, ClusterView
 
-LAGGING: Final = 100
+MAX_LAG_ENTRIES: Final = 100
 """A member may be this many log entries behind the leader without causing a warning.
 
 Each log entry is one transaction, which the leader normally sends within milliseconds.
 """
 
 
-UNDER_WAY: Final = ("joining cluster", "leaving cluster")
+TRANSITION_STATES: Final = ("joining cluster", "leaving cluster")
 """In these Raft states, a database server waits for the other members (see ovsdb/raft.c)."""
 
-LEAST_FREE: Final = 64 * 2**20
+MIN_FREE_BYTES: Final = 64 * 2**20
 """The disk that holds the database should have at least this many free bytes.
 
 A database with 10,000 endpoints needs 3 MiB, and another 3 MiB during compaction.
@@ -34,9 +34,9 @@ class Fault(NamedTuple):
     remedy: str
 
 
-def own_faults(cluster: ClusterView) -> Iterator[Fault]:
+def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
     """Yield the faults of this host's database file and server, which other members cannot see."""
-    if cluster.free is not None and cluster.free < LEAST_FREE:
+    if cluster.free is not None and cluster.free < MIN_FREE_BYTES:
         yield Fault(
             "warning",
             (
@@ -50,19 +50,20 @@ def own_faults(cluster: ClusterView) -> Iterator[Fault]:
         yield Fault(
             "error",
             (
-                f"database member {_own(cluster)} has failed: its server could not write to the "
+                f"database member {_local_address(cluster)} has failed: its server could not write to the "
                 "database log and no longer stores changes"
             ),
             (
                 "free some disk space on the member's host, then run: vswitchctl db join --replace "
-                f"{_own(cluster)} {' '.join(others)}"
+                f"{_local_address(cluster)} {' '.join(others)}"
             ),
         )
     elif cluster.writable and cluster.damage:
         yield Fault(
             "error",
             (
-                f"the database server of member {_own(cluster)} did not write all changes to its log, "
+                f"the database server of member {_local_address(cluster)} "
+                "did not write all changes to its log, "
                 "possibly because the disk is full. If you stopped this server now, it would fail at "
                 f"its next start ({cluster.damage})"
             ),
@@ -76,10 +77,10 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
     A healthy standalone database has no faults, and neither does a healthy cluster that can survive the loss
     of a member.
     """
-    yield from own_faults(cluster)
+    yield from find_local_faults(cluster)
     if not cluster.writable:
         if cluster.state != FAILED:
-            yield _unwritable(cluster)
+            yield _unwritable_fault(cluster)
         return
     missing = [member.address for member in cluster.members if not member.reachable]
     if missing:
@@ -110,10 +111,11 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
         yield Fault(
             "warning",
             "the cluster has only two members, so the database refuses writes if either member fails",
-            f"to add a third member, run on another host: vswitchctl db join ADDRESS {_own(cluster)}",
+            "to add a third member, run on another host: vswitchctl db join "
+            f"ADDRESS {_local_address(cluster)}",
         )
     for member in cluster.members:
-        if member.reachable and member.behind > LAGGING:
+        if member.reachable and member.behind > MAX_LAG_ENTRIES:
             yield Fault(
                 "warning",
                 f"database member {member.address} is {member.behind} log entries behind the leader",
@@ -124,7 +126,7 @@ def faults(cluster: ClusterView) -> Iterator[Fault]:
             )
 
 
-def _unwritable(cluster: ClusterView) -> Fault:
+def _unwritable_fault(cluster: ClusterView) -> Fault:
     if cluster.kind == "remote":
         return Fault(
             "error",
@@ -135,7 +137,7 @@ def _unwritable(cluster: ClusterView) -> Fault:
             "run 'vswitchctl db status' on a host that is a member of the cluster",
         )
     missing = [member.address for member in cluster.members if not member.reachable]
-    if cluster.state in UNDER_WAY:
+    if cluster.state in TRANSITION_STATES:
         return Fault(
             "error",
             (
@@ -153,11 +155,12 @@ def _unwritable(cluster: ClusterView) -> Fault:
         (
             "start the unreachable members with 'sudo vswitchctl up' on their hosts, or repair the "
             "network. If those members are permanently lost, run 'vswitchctl db init --recover "
-            f"{_own(cluster)}'. Do not use --recover if the members can return, because you would get two "
+            f"{_local_address(cluster)}'. Do not use --recover if the members "
+            "can return, because you would get two "
             "separate clusters"
         ),
     )
 
 
-def _own(cluster: ClusterView) -> str:
+def _local_address(cluster: ClusterView) -> str:
     return next((member.address for member in cluster.members if member.here), "ADDRESS")

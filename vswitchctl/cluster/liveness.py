@@ -10,7 +10,7 @@ from typing import Final
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.time_scale import scaled
 
 STATUS_PATH: Final = "/api/v1/hosts"
@@ -21,7 +21,7 @@ FAILOVER_TIMEOUT: Final = scaled(2.0)
 def is_daemon_working(peers: Peers, host: str) -> bool:
     """Check whether a host's daemon reports its status promptly and without an error."""
     try:
-        peers.ask(host, Question(STATUS_PATH, seconds=FAILOVER_TIMEOUT))
+        peers.ask(host, PeerRequest(STATUS_PATH, seconds=FAILOVER_TIMEOUT))
     except VswitchctlError:
         return False
     return True
@@ -30,7 +30,7 @@ def is_daemon_working(peers: Peers, host: str) -> bool:
 def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:
     """Check whether a host's daemon is reachable. Raises NotFound and other permanent errors."""
     try:
-        peers.ask(host, Question(STATUS_PATH, seconds=timeout))
+        peers.ask(host, PeerRequest(STATUS_PATH, seconds=timeout))
     except RetryableError as error:
         return not isinstance(error, Unreachable)
     return True

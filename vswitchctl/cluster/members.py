@@ -22,9 +22,9 @@ from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.drivers.processes.database_access import grant_roles
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
-from vswitchctl.drivers.processes.directory_lock import exclusive
-from vswitchctl.drivers.processes.intent_server import COMMAND_SECONDS, IntentServer, schema_file
-from vswitchctl.drivers.processes.member_file import log_fault, topologies_in, write_standalone
+from vswitchctl.drivers.processes.directory_lock import lock_directory
+from vswitchctl.drivers.processes.intent_server import COMMAND_TIMEOUT, IntentServer, schema_file
+from vswitchctl.drivers.processes.member_file import find_log_fault, read_topology_names, write_standalone
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_address
 from vswitchctl.model.views.database import ClusterView, MemberView
@@ -38,13 +38,13 @@ JOIN_SECONDS: Final = scaled(60.0)
 LEAVE_SECONDS: Final = scaled(20.0)
 """A majority of the members must agree to remove a member within this many seconds."""
 
-MAJORITY_SECONDS: Final = scaled(5.0)
+QUORUM_TIMEOUT: Final = scaled(5.0)
 """A command waits this many seconds for a leader election, which takes about two seconds."""
 
-CONNECT_SECONDS: Final = scaled(3.0)
+CONNECT_TIMEOUT: Final = scaled(3.0)
 """Before this host joins a cluster, a member must accept a connection within this many seconds."""
 
-ELECTION_SECONDS: Final = 1.0
+ELECTION_TIMEOUT: Final = 1.0
 """The election timer of ovsdb-server lasts this many seconds (see ovsdb-tool(1))."""
 
 JOINING: Final = "joining cluster"
@@ -56,7 +56,7 @@ class Cluster:
     Several processes may use this class at the same time.
     """
 
-    def __init__(self, settings: Settings, seconds: float = COMMAND_SECONDS) -> None:
+    def __init__(self, settings: Settings, seconds: float = COMMAND_TIMEOUT) -> None:
         """Create the cluster manager. `seconds` is the timeout for status requests to the server."""
         self._settings = settings
         self._server = IntentServer(settings, seconds)
@@ -73,9 +73,9 @@ class Cluster:
         Unreachable.
         """
         listen_address = member_address(address)
-        with exclusive(self._settings.run_dir):
+        with lock_directory(self._settings.run_dir):
             if not recover:
-                self._refuse_member()
+                self._check_not_member()
                 self._server.prepare()
             elif not self._server.clustered:
                 raise UserError(
@@ -83,7 +83,7 @@ class Cluster:
                 )
             self._server.check_place(listen_address, first=True)
             saved_file = self._replace(
-                lambda draft, old: _create(draft, old, listen_address), "before-cluster"
+                lambda draft, old: _create_cluster_file(draft, old, listen_address), "before-cluster"
             )
             grant_roles(self._server.remote)
             self._server.open_gate()
@@ -100,18 +100,18 @@ class Cluster:
         Raises Conflict if topologies would be lost. Also raises UserError or Unreachable.
         """
         listen_address, members = member_address(address), [member_address(remote) for remote in remotes]
-        with exclusive(self._settings.run_dir):
+        with lock_directory(self._settings.run_dir):
             if not replace:
-                self._refuse_member()
-                self._refuse_topologies()
+                self._check_not_member()
+                self._check_no_topologies()
             self._server.check_place(listen_address)
             _check_reachable(members)
             saved_file = self._replace(
-                lambda draft, _: _join(draft, listen_address, members), "before-cluster"
+                lambda draft, _: _create_joining_file(draft, listen_address, members), "before-cluster"
             )
             self._server.upgrade_schema()
             self._server.open_gate()
-            self._remove_former(listen_address)
+            self._remove_old_member(listen_address)
             return saved_file if saved_file.exists() else None
 
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
@@ -128,7 +128,9 @@ class Cluster:
         if not relays:
             return ()
         with Identity(self._settings.pki_dir).shown():
-            cluster_topologies = _topologies(find_served(",".join(relays), DATABASE, self._seconds).remote)
+            cluster_topologies = _fetch_topology_names(
+                find_served(",".join(relays), DATABASE, self._seconds).remote
+            )
         return tuple(sorted(self._own_topologies() - cluster_topologies))
 
     def leave(self) -> Path | None:
@@ -139,7 +141,7 @@ class Cluster:
 
         Raises UserError if this host is not in a cluster, and Unreachable if the cluster has no quorum.
         """
-        with exclusive(self._settings.run_dir):
+        with lock_directory(self._settings.run_dir):
             if not self.here:
                 raise UserError(
                     "cannot leave the cluster: this host is not a member of the database cluster",
@@ -161,7 +163,7 @@ class Cluster:
                 # cluster when the quorum returns.
                 self._server.down()
                 self._server.up()
-                raise _not_agreed("this host")
+                raise _removal_timeout_error("this host")
             self._server.down()
             self._server.file.replace(self._server.left_file)
             return self._server.left_file
@@ -172,10 +174,12 @@ class Cluster:
         `member` is an address or an ID as reported by `status`. The address may omit the protocol and the
         port. Raises Unreachable if the cluster has no quorum. Also raises NotFound or UserError.
         """
-        with exclusive(self._settings.run_dir):
+        with lock_directory(self._settings.run_dir):
             view = self.status()
             matches = [
-                candidate for candidate in view.members if member == candidate.id or _is_at(candidate, member)
+                candidate
+                for candidate in view.members
+                if member == candidate.id or _has_address(candidate, member)
             ]
             if not matches:
                 raise NotFound(
@@ -219,7 +223,7 @@ class Cluster:
         if not self._server.clustered:
             return ClusterView(kind="file", state="", **common)
         raft = parse_status(self._server.command("cluster/status", DATABASE))
-        damage = log_fault(self._server.file)
+        damage = find_log_fault(self._server.file)
         return ClusterView(kind="cluster", damage=damage, **raft._asdict(), **common)
 
     @property
@@ -260,7 +264,7 @@ class Cluster:
             schema_version=served.version,
         )  # fmt: skip
 
-    def _refuse_member(self) -> None:
+    def _check_not_member(self) -> None:
         if self._server.clustered:
             raise Conflict(
                 "this host is already a member of a cluster",
@@ -274,10 +278,10 @@ class Cluster:
     def _own_topologies(self) -> set[str]:
         """Return the topology names in this host's database. Raises Unreachable or UserError."""
         if self._server.daemon.pid is not None:
-            return _topologies(self._server.remote)
-        return _stored_topologies(self._server.file) if self._server.file.exists() else set()
+            return _fetch_topology_names(self._server.remote)
+        return _read_topology_names(self._server.file) if self._server.file.exists() else set()
 
-    def _refuse_topologies(self) -> None:
+    def _check_no_topologies(self) -> None:
         """Raise Conflict if joining a cluster would discard topologies in this host's database."""
         names = sorted(self._own_topologies())
         if names:
@@ -345,7 +349,7 @@ class Cluster:
 
     def _check_majority(self, member: str) -> None:
         """Raise Unreachable if the cluster lacks the quorum that is needed to remove a member."""
-        if self._server.wait(MAJORITY_SECONDS, "==", {"connected": True}):
+        if self._server.wait(QUORUM_TIMEOUT, "==", {"connected": True}):
             return
         for fault in faults(self.status()):
             if fault.level == "error":
@@ -357,13 +361,13 @@ class Cluster:
                     ),
                 )
 
-    def _remove_former(self, place: ServerAddress) -> None:
+    def _remove_old_member(self, place: ServerAddress) -> None:
         """Remove any old member that has the same address as this host's new member.
 
         The old member would otherwise still count towards the size of the quorum. Raises Unreachable.
         """
         for member in self.status().members:
-            if not member.here and _is_at(member, str(place)):
+            if not member.here and _has_address(member, str(place)):
                 self._kick(member)
 
     def _kick(self, member: MemberView) -> None:
@@ -376,25 +380,25 @@ class Cluster:
             with contextlib.suppress(UserError):  # The command fails while the cluster has no leader.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
-                raise _not_agreed(member.address)
-            self._server.wait(ELECTION_SECONDS, "!=", index)
+                raise _removal_timeout_error(member.address)
+            self._server.wait(ELECTION_TIMEOUT, "!=", index)
 
 
-def _stored_topologies(file: Path) -> set[str]:
+def _read_topology_names(file: Path) -> set[str]:
     """Read the topology names from a database file that no server has open. Raises UserError."""
     if is_clustered(file):
-        return topologies_in(file)
+        return read_topology_names(file)
     operation = {"op": "select", "table": "Topology", "where": [], "columns": ["name"]}
     (result,) = json.loads(run_tool("query", str(file), json.dumps([DATABASE, operation])))
     return {row["name"] for row in result["rows"]}
 
 
-def _topologies(remote: str) -> set[str]:
+def _fetch_topology_names(remote: str) -> set[str]:
     """Fetch the topology names from the database server at `remote`. Raises Unreachable."""
     return {row["name"] for row in select(remote, DATABASE, {"Topology": ("name",)})["Topology"]}
 
 
-def _is_at(member: MemberView, text: str) -> bool:
+def _has_address(member: MemberView, text: str) -> bool:
     """Check whether `text` is the member's address, with or without the protocol and port."""
     if text == member.address:
         return True
@@ -405,7 +409,7 @@ def _is_at(member: MemberView, text: str) -> bool:
     return (actual.address, actual.port) == (requested.address, requested.port)
 
 
-def _not_agreed(member: str) -> Unreachable:
+def _removal_timeout_error(member: str) -> Unreachable:
     return Unreachable(
         (
             f"the members did not agree within {counted(round(LEAVE_SECONDS), 'second')} to remove "
@@ -416,7 +420,7 @@ def _not_agreed(member: str) -> Unreachable:
     )
 
 
-def _create(draft: Path, old: Path, place: ServerAddress) -> None:
+def _create_cluster_file(draft: Path, old: Path, place: ServerAddress) -> None:
     """Create the database file `draft` for the first member of a new cluster.
 
     The data is copied from `old`, which is either a standalone or a clustered database file.
@@ -433,7 +437,7 @@ def _create(draft: Path, old: Path, place: ServerAddress) -> None:
             temporary_file.unlink()
 
 
-def _join(draft: Path, place: ServerAddress, others: Sequence[ServerAddress]) -> None:
+def _create_joining_file(draft: Path, place: ServerAddress, others: Sequence[ServerAddress]) -> None:
     run_tool("join-cluster", str(draft), DATABASE, str(place), *map(str, others))
 
 
@@ -442,7 +446,7 @@ def _check_reachable(members: Sequence[ServerAddress]) -> None:
     reasons = []
     for member in members:
         try:
-            socket.create_connection((str(member.address), member.port), CONNECT_SECONDS).close()
+            socket.create_connection((str(member.address), member.port), CONNECT_TIMEOUT).close()
         except OSError as error:
             reasons.append(f"{member}: {error.strerror or error}")
         else:

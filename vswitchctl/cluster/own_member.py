@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from vswitchctl.cluster.faults import own_faults
+from vswitchctl.cluster.faults import find_local_faults
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.time_scale import scaled
@@ -12,21 +12,21 @@ from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
-LOOK_SECONDS = scaled(30.0)
+CHECK_INTERVAL = scaled(30.0)
 """The database server is checked at this interval. Each check reads the whole Raft log."""
 
-RETRY_SECONDS = scaled(3.0)
+RETRY_INTERVAL = scaled(3.0)
 """This shorter check interval applies while the server does not reply, as during a restart."""
 
 
-ANSWER_SECONDS = scaled(3.0)
+REPLY_TIMEOUT = scaled(3.0)
 """The database server must reply within this many seconds.
 
 A running check can delay the daemon's shutdown by about the same time.
 """
 
 
-class OwnMember(Worker):
+class LocalMemberMonitor(Worker):
     """Checks this host's database server in the background.
 
     This class is thread-safe. The method `problems` never waits for the server or its disk.
@@ -54,9 +54,9 @@ class OwnMember(Worker):
         try:
             # Check the membership every time, because this host may join a cluster later.
             has_server = self._member.here
-            faults = own_faults(self._member.status()) if has_server else ()
-            return tuple(fault.found for fault in faults), LOOK_SECONDS
+            faults = find_local_faults(self._member.status()) if has_server else ()
+            return tuple(fault.found for fault in faults), CHECK_INTERVAL
         except VswitchctlError as error:
-            return (error.message,), RETRY_SECONDS
+            return (error.message,), RETRY_INTERVAL
         except OSError as error:  # The database file may be missing while it is being replaced.
-            return (f"cannot read the database file of this host: {error}",), RETRY_SECONDS
+            return (f"cannot read the database file of this host: {error}",), RETRY_INTERVAL

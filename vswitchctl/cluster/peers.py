@@ -16,61 +16,61 @@ from urllib.parse import parse_qs, urlsplit
 
 import httpx
 
-from vswitchctl.cluster.api_errors import Reply, cause, error_of
+from vswitchctl.cluster.api_errors import Reply, error_from_response, find_cause
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.model.state.hosts import FOR_TENANT, Question, StoredHost
+from vswitchctl.model.state.hosts import TENANT_HEADER, PeerRequest, StoredHost
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
-from vswitchctl.pki.reloading import OfFiles
+from vswitchctl.pki.reloading import FileBackedCache
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
-CONNECT_SECONDS = scaled(2.0)
+CONNECT_TIMEOUT = scaled(2.0)
 """Another host must accept a connection within this many seconds.
 
 Connecting takes milliseconds within a site, and a lost SYN is resent after one second (RFC 6298).
 """
 
-WHOLE_SECONDS = scaled(50.0)
+LIST_TIMEOUT = scaled(50.0)
 """Another host has this many seconds to transfer a complete list.
 
 The value is below the 60 seconds for which this daemon's own client waits.
 """
 
-DEAD_SECONDS = scaled(5.0)
+DEAD_HOST_TIMEOUT = scaled(5.0)
 """A host counts as dead if it sends no TCP acknowledgement for this many seconds.
 
 The kernel of a running host acknowledges data immediately, even if the daemon is busy.
 """
 
-PROBED = (
+KEEPALIVE_OPTIONS = (
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, max(1, round(DEAD_SECONDS))),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, max(1, round(DEAD_HOST_TIMEOUT))),
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1),
 )
-WATCHED = (*PROBED, (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(DEAD_SECONDS * 1000)))
+WATCHED = (*KEEPALIVE_OPTIONS, (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(DEAD_HOST_TIMEOUT * 1000)))
 """These socket options close a connection to a dead host (see tcp(7)).
 
 The connection is closed if data or a keepalive probe stays unacknowledged for DEAD_SECONDS.
 """
 
-BRIEF = 1 << 15
+MAX_SMALL_BODY_BYTES = 1 << 15
 """Only request bodies of up to this many bytes use a connection with TCP_USER_TIMEOUT.
 
 The kernel of every host buffers this much data before the daemon reads it. A larger body may have to wait for
 a busy daemon, and TCP_USER_TIMEOUT would treat that wait like a dead host (see tcp(7)).
 """
 
-IDLE_SECONDS = 4.0
+IDLE_TIMEOUT = 4.0
 """An idle connection is reused for this many seconds, because uvicorn closes it after 5 seconds."""
 
-AT_ONCE = 64
+MAX_CONCURRENT_REQUESTS = 64
 """At most this many requests run concurrently. Each request uses one thread."""
 
-IN_MEMORY = 2**20
+MAX_IN_MEMORY_BYTES = 2**20
 """A reply of more than this many bytes (before decompression) is buffered in a temporary file."""
 
-LINES = "application/x-ndjson"
+NDJSON_TYPE = "application/x-ndjson"
 
 ALERTS = {
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": (
@@ -116,8 +116,8 @@ class Peers:
         self._hosts = hosts
         self._addressed = addressed or hosts
         self._pki = pki
-        self._http = OfFiles(self._client, (pki.certificate, pki.key, pki.ca))
-        self._threads = ThreadPoolExecutor(AT_ONCE, "peers")
+        self._http = FileBackedCache(self._client, (pki.certificate, pki.key, pki.ca))
+        self._threads = ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS, "peers")
 
     def prepare(self) -> None:
         """Create the HTTP client in advance, so that the first request is not delayed.
@@ -132,7 +132,7 @@ class Peers:
         """Return all hosts in the database by name, including the local host. Raises Unreachable."""
         return self._hosts()
 
-    def ask_all(self, question: Question, hosts: Collection[str] | None = None) -> Replies:
+    def ask_all(self, question: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
         """Send a list request to `hosts` in parallel. The default is all other hosts.
 
         Raises Unreachable if the hosts cannot be read from the database.
@@ -140,46 +140,48 @@ class Peers:
         recipients = self._addressed().keys() - {self.host} if hosts is None else hosts
         return {host: self._threads.submit(self.ask, host, question) for host in sorted(recipients)}
 
-    def ask(self, host: str, question: Question) -> Reply:
+    def ask(self, host: str, question: PeerRequest) -> Reply:
         """Request a list from `host` and read the whole reply.
 
         Raises Unreachable, or the error that the remote daemon reports.
         """
-        deadline = time.monotonic() + WHOLE_SECONDS + question.seconds
+        deadline = time.monotonic() + LIST_TIMEOUT + question.seconds
         response = self.open(host, question)
         try:
             if response.is_error:
                 response.read()
-                raise error_of(response)
-            content = cast(IO[bytes], SpooledTemporaryFile(IN_MEMORY))  # noqa: SIM115 - it is the result
+                raise error_from_response(response)
+            content = cast(IO[bytes], SpooledTemporaryFile(MAX_IN_MEMORY_BYTES))  # noqa: SIM115 - it is the result
             for chunk in response.iter_raw():
                 content.write(chunk)
                 if time.monotonic() > deadline:
                     raise Unreachable(f"host '{host}' did not finish its reply in time", "request less data")
         except httpx.TransportError as error:
-            raise _unreachable(host, response.url.netloc.decode(), error) from error
+            raise _unreachable_error(host, response.url.netloc.decode(), error) from error
         finally:
             response.close()
         content.seek(0)
         is_compressed = response.headers.get("content-encoding") == "gzip"
-        return Reply(cast(IO[bytes], gzip.open(content)) if is_compressed else content, _cursor(response))
+        return Reply(
+            cast(IO[bytes], gzip.open(content)) if is_compressed else content, _next_page_cursor(response)
+        )
 
-    def open(self, host: str, question: Question) -> httpx.Response:
+    def open(self, host: str, question: PeerRequest) -> httpx.Response:
         """Send a request and return the response as a stream, which the caller must close.
 
         Raises NotFound or Unreachable.
         """
         address = self._address(host)
-        headers = {"accept": LINES, "accept-encoding": "gzip", **question.headers}
+        headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **question.headers}
         if question.tenant:
-            headers[FOR_TENANT] = question.tenant
+            headers[TENANT_HEADER] = question.tenant
         query = [(name, value) for name, value in question.query if name != "host"]
         try:
             http = self._http()
             request = http.build_request(
                 question.method, f"https://{address}{question.path}", params=[*query, ("host", host)],
                 headers=headers, content=question.content or None,
-                timeout=httpx.Timeout(question.seconds, connect=CONNECT_SECONDS),
+                timeout=httpx.Timeout(question.seconds, connect=CONNECT_TIMEOUT),
                 # The certificate is verified against the host name instead of the IP address.
                 extensions={"sni_hostname": host},
             )  # fmt: skip
@@ -189,7 +191,7 @@ class Peers:
                 f"cannot send a request to host '{host}': {error.message}", error.remedy
             ) from error
         except httpx.TransportError as error:
-            raise _unreachable(host, address, error) from error
+            raise _unreachable_error(host, address, error) from error
 
     def close(self) -> None:
         """Cancel the requests that have not started, and let the running requests finish."""
@@ -200,7 +202,8 @@ class Peers:
         if host not in hosts:
             raise NotFound(
                 f"unknown host '{host}'",
-                one_of(host, hosts, "the hosts are:") or "to list the hosts, run: vswitchctl show hosts",
+                suggest_name(host, hosts, "the hosts are:")
+                or "to list the hosts, run: vswitchctl show hosts",
             )
         if not hosts[host].address:
             raise Unreachable(
@@ -236,15 +239,15 @@ class Transport(httpx.BaseTransport):
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:
-        limits = httpx.Limits(keepalive_expiry=IDLE_SECONDS)
+        limits = httpx.Limits(keepalive_expiry=IDLE_TIMEOUT)
         self._watched, self._patient = (
             httpx.HTTPTransport(context, trust_env=False, limits=limits, socket_options=options)
-            for options in (WATCHED, PROBED)
+            for options in (WATCHED, KEEPALIVE_OPTIONS)
         )
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request through the connection pool for its body size. Raises httpx.TransportError."""
-        is_small = int(request.headers.get("content-length", 0)) <= BRIEF
+        is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
         return (self._watched if is_small else self._patient).handle_request(request)
 
     def close(self) -> None:
@@ -252,31 +255,31 @@ class Transport(httpx.BaseTransport):
         self._patient.close()
 
 
-def _unreachable(host: str, address: str, error: httpx.TransportError) -> Unreachable:
+def _unreachable_error(host: str, address: str, error: httpx.TransportError) -> Unreachable:
     remedy = (
         "to check the certificates, run 'vswitchctl pki show' on both hosts"
-        if cause(error, ssl.SSLError) is not None
+        if find_cause(error, ssl.SSLError) is not None
         else ""
     )
-    return Unreachable(f"host '{host}' does not reply at address {address}: {_why(error)}", remedy)
+    return Unreachable(f"host '{host}' does not reply at address {address}: {_describe_error(error)}", remedy)
 
 
-def _why(error: httpx.TransportError) -> str:
-    certificate_error = cause(error, ssl.SSLCertVerificationError)
+def _describe_error(error: httpx.TransportError) -> str:
+    certificate_error = find_cause(error, ssl.SSLCertVerificationError)
     if certificate_error is not None:
         return f"this host rejected the certificate of the remote host: {certificate_error.verify_message}"
-    tls_error = cause(error, ssl.SSLError)
+    tls_error = find_cause(error, ssl.SSLError)
     if tls_error is not None:
         return ALERTS.get(tls_error.reason, str(tls_error))
     if isinstance(error, httpx.TimeoutException):
         return "the request timed out"
     if isinstance(error, httpx.RemoteProtocolError):
         return "the connection was closed without a reply"
-    os_error = cause(error, OSError)
+    os_error = find_cause(error, OSError)
     return str(error) if os_error is None else os_error.strerror or str(os_error)
 
 
-def _cursor(answer: httpx.Response) -> str | None:
+def _next_page_cursor(answer: httpx.Response) -> str | None:
     """Return the cursor of the next page from the response's Link header (RFC 8288), or None."""
     link = answer.links.get("next", {}).get("url")
     return None if link is None else parse_qs(urlsplit(link).query)["cursor"][0]

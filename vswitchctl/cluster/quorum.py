@@ -10,7 +10,7 @@ from vswitchctl.errors import InternalError
 from vswitchctl.settings import UNIX
 from vswitchctl.time_scale import scaled
 
-ANSWER_SECONDS = scaled(0.5)
+REPLY_TIMEOUT = scaled(0.5)
 """The database server must report its quorum status within this many seconds.
 
 The timeout is short because an error message to the user waits for the result.
@@ -31,7 +31,7 @@ def has_lost_quorum(remote: str, database: str) -> bool:
     # IntentServer creates the control socket next to the database socket.
     control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")
     try:
-        status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], ANSWER_SECONDS)))
+        status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], REPLY_TIMEOUT)))
     # The database is not clustered, or vswitchctl did not start the server.
     except (CallFailed, CallRefused, InternalError):
         return False

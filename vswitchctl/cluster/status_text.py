@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 from vswitchctl.errors import InternalError
 from vswitchctl.model.views.database import MemberView
 
-SILENT_ELECTIONS = 2
+MAX_SILENT_ELECTION_TIMERS = 2
 """A member counts as unreachable if it sends no message for this many election timer periods.
 
 A leader sends three messages in each period.
@@ -43,7 +43,7 @@ def parse_status(text: str) -> RaftStatus:
     servers = [match for match in map(_SERVER.fullmatch, map(str.strip, text.splitlines())) if match]
     try:
         first, last = re.findall(r"[0-9]+", fields["Log"])
-        leader = _leader(fields["Leader"], servers)
+        leader = _find_leader_address(fields["Leader"], servers)
         return RaftStatus(
             state=fields["Status"],
             cluster=fields["Cluster ID"].partition("(")[2].rstrip(")"),
@@ -51,7 +51,9 @@ def parse_status(text: str) -> RaftStatus:
             term=int(fields["Term"]),
             leader=leader,
             entries=int(last) - int(first),
-            members=tuple(sorted((_member(server, fields, leader) for server in servers), key=_in_order)),
+            members=tuple(
+                sorted((_parse_member(server, fields, leader) for server in servers), key=_address_sort_key)
+            ),
         )
     except (KeyError, ValueError) as error:
         raise InternalError(
@@ -60,12 +62,12 @@ def parse_status(text: str) -> RaftStatus:
         ) from error
 
 
-def _in_order(member: MemberView) -> tuple[int, str]:
+def _address_sort_key(member: MemberView) -> tuple[int, str]:
     """Return a key that sorts members by address, with 192.0.2.9 before 192.0.2.10."""
     return len(member.address), member.address
 
 
-def _leader(said: str, servers: list[re.Match[str]]) -> str:
+def _find_leader_address(said: str, servers: list[re.Match[str]]) -> str:
     """Return the leader's address, or an empty string if the leader is unknown.
 
     `said` is the value of the Leader field: 'self', 'unknown' or the first digits of a member's ID.
@@ -76,20 +78,20 @@ def _leader(said: str, servers: list[re.Match[str]]) -> str:
     return ""
 
 
-def _member(server: re.Match[str], said: dict[str, str], leader: str) -> MemberView:
+def _parse_member(server: re.Match[str], said: dict[str, str], leader: str) -> MemberView:
     is_local = "(self)" in server["rest"]
     role: Literal["leader", "follower", "unknown"] = "follower" if leader else "unknown"
     return MemberView(
         address=server["address"],
         id=server["id"],
         role="leader" if server["address"] == leader else role,
-        reachable=is_local or _is_heard(server, said, leader),
+        reachable=is_local or _is_reachable(server, said, leader),
         here=is_local,
-        behind=0 if is_local else _behind(server["rest"], said["Log"]),
+        behind=0 if is_local else _count_missing_entries(server["rest"], said["Log"]),
     )
 
 
-def _behind(rest: str, log: str) -> int:
+def _count_missing_entries(rest: str, log: str) -> int:
     """Return the number of log entries by which a member lags behind the leader.
 
     The end of the range in `log` is one past the last entry. Only a leader prints match_index, so the result
@@ -99,7 +101,7 @@ def _behind(rest: str, log: str) -> int:
     return 0 if match is None else max(0, int(re.findall(r"[0-9]+", log)[1]) - 1 - int(match[1]))
 
 
-def _is_heard(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
+def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
     """Check whether the local database server can reach the member `server`.
 
     A leader or candidate expects regular messages from all members, and a follower only from the leader. If
@@ -109,5 +111,5 @@ def _is_heard(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
     silence = _SILENCE.search(server["rest"])
     expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader
     if expects_messages and silence is not None:
-        return int(silence[1]) < SILENT_ELECTIONS * int(said["Election timer"])
+        return int(silence[1]) < MAX_SILENT_ELECTION_TIMERS * int(said["Election timer"])
     return server["id"] in _CONNECTION.findall(said["Connections"])

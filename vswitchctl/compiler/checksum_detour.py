@@ -30,7 +30,7 @@ class Detour:
     pair: VethSpec
 
 
-def detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -> Detour:
+def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -> Detour:
     """Return the devices that connect the TAP device of the NIC `end` to an Open vSwitch bridge.
 
     `owner` is the topology link to which the devices belong.

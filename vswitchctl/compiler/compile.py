@@ -71,7 +71,7 @@ def compile_meters(switch: Switch, apps: Sequence[App]) -> tuple[Meter, ...]:
     return meters
 
 
-def provisional(desired: DesiredState, facts: Facts) -> Facts:
+def with_placeholder_ofports(desired: DesiredState, facts: Facts) -> Facts:
     """Return the facts with placeholder OpenFlow numbers for the ports that do not exist yet.
 
     Use the result only to preview a change, and never to configure a switch.
@@ -157,7 +157,7 @@ class TopologyCompiler:
             netlink=wiring.netlink,
             ovs=ovs,
             flows={switch.name: self._flows[switch.name].compile(switch) for switch in switches},
-            cookies=_chained(map(cache.get, _cookie_owners)),
+            cookies=_chain_owners(map(cache.get, _cookie_owners)),
             pending=cache.get(pending_ports),
             remarks=cache.get(_remarks),
             uplinks=frozenset(uplink.device for uplink in wiring.uplinks),
@@ -237,7 +237,7 @@ class Compiler:
             parts,
             netlink=cache.get(_host_netlink),
             ovs=cache.get(_host_ovs),
-            cookies=_chained(part.cookies for part in parts),
+            cookies=_chain_owners(part.cookies for part in parts),
             ends=ends,
         )
 
@@ -255,12 +255,12 @@ def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
     return DesiredState(**merged)
 
 
-def _chained(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
+def _chain_owners(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
     """Return a combined view of several mappings from cookies to owners, without copying the entries."""
     return ChainMap(*maps)  # type: ignore[arg-type]  # read-only
 
 
-def _united(kind: Callable[[], State], *parts: State) -> State:
+def _merge_device_states(kind: Callable[[], State], *parts: State) -> State:
     """Merge several netlink states or Open vSwitch states. The states must not share any key."""
     if len(parts) == 1:
         return parts[0]
@@ -273,5 +273,5 @@ def _united(kind: Callable[[], State], *parts: State) -> State:
 
 _NETLINK_PARTS = Value[SameObjects]("netlink parts", compare=True)
 _OVS_PARTS = Value[SameObjects]("ovs parts", compare=True)
-_host_netlink = Step(lambda parts: _united(NetlinkState, *parts.objects), _NETLINK_PARTS)
-_host_ovs = Step(lambda parts: _united(OvsState, *parts.objects), _OVS_PARTS)
+_host_netlink = Step(lambda parts: _merge_device_states(NetlinkState, *parts.objects), _NETLINK_PARTS)
+_host_ovs = Step(lambda parts: _merge_device_states(OvsState, *parts.objects), _OVS_PARTS)

@@ -124,16 +124,16 @@ def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
     endpoints = topology.endpoints()
     shared = shared_ranges(endpoints.items())
     return {
-        end: exclusive(end, map(host_range, interface.ip), shared.get(interface.network, ()))
+        end: exclusive_addresses(end, map(host_range, interface.ip), shared.get(interface.network, ()))
         for end, interface in endpoints.items()
     }
 
 
-Shared = Sequence[tuple[str, Range]]
+SharedRanges = Sequence[tuple[str, Range]]
 """Each pair consists of an interface name and a prefix that the interface may use besides its own IPs."""
 
 
-def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, Shared]:
+def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, SharedRanges]:
     """Return the additional prefixes that interfaces may use (key `allowed`), grouped by network."""
     shared: dict[str, list[tuple[str, Range]]] = defaultdict(list)
     for end, interface in endpoints:
@@ -143,7 +143,9 @@ def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, Sh
     return shared
 
 
-def exclusive(end: str, addresses: Iterable[Range], shared: Shared) -> tuple[tuple[int, int], ...]:
+def exclusive_addresses(
+    end: str, addresses: Iterable[Range], shared: SharedRanges
+) -> tuple[tuple[int, int], ...]:
     """Return the addresses of an interface that no other interface in its network may use.
 
     Each address is a pair of the IP version and the address as an integer.

@@ -16,11 +16,11 @@ from vswitchctl.pipeline.app import App, Part, PartedApp, Parts, ReadingApp, sin
 from vswitchctl.pipeline.inserted_tables import TableLinker
 
 Inputs = tuple[Any, ...]
-Known = tuple[Inputs, FlowTable]
+CachedPart = tuple[Inputs, FlowTable]
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
 """This type maps a function to its items, such as ports. The function builds the flows of one item."""
 
-EVERYTHING = tuple(spec.name for spec in fields(Switch))
+ALL_SWITCH_FIELDS = tuple(spec.name for spec in fields(Switch))
 
 
 class FlowCompiler:
@@ -45,15 +45,15 @@ class _AppCompiler:
     def __init__(self, app: App) -> None:
         self.name = app.name
         self._app = app
-        self._reads = app.reads if isinstance(app, ReadingApp) else EVERYTHING
+        self._reads = app.reads if isinstance(app, ReadingApp) else ALL_SWITCH_FIELDS
         # Check the app's type only once, because `isinstance` is slow for a protocol class.
         self._parted = app if isinstance(app, PartedApp) else None
         self._read: Inputs = ()
-        self._known: dict[Hashable, Known] = {}
-        self._former: dict[Hashable, Known] = {}
+        self._known: dict[Hashable, CachedPart] = {}
+        self._removed_parts: dict[Hashable, CachedPart] = {}
         # Store only the names of the parts. A `Part` may refer back to this compiler, which would create a
         # reference cycle.
-        self._alone: list[Hashable] = []
+        self._single_part_names: list[Hashable] = []
         self._items: Items = {}
         self._tables: dict[Hashable, FlowTable] = {}
 
@@ -63,12 +63,12 @@ class _AppCompiler:
             parts = list(self._asked(switch, inputs))
             count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
             if self._known:
-                self._replace(*_difference(self._alone, self._items, parts), switch)
+                self._replace(*_diff_parts(self._single_part_names, self._items, parts), switch)
             # Rebuild the whole cache on the first run, or if two parts have the same name.
             if len(self._known) != count:
                 self._replace(list(self._known), single(parts), switch)
-            self._alone = [part.name for part in parts if isinstance(part, Part)]
-            self._read, self._items = inputs, _items(parts)
+            self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
+            self._read, self._items = inputs, _group_items(parts)
         return self._tables
 
     def _asked(self, switch: Switch, read: Inputs) -> Iterable[Part | Parts]:
@@ -88,19 +88,19 @@ class _AppCompiler:
         for name, inputs, build_flows in coming:
             entry = self._known.get(name)
             if entry is None or entry[0] != inputs:
-                entry = self._former.get(name)
+                entry = self._removed_parts.get(name)
             if entry is None or entry[0] != inputs:
-                entry = inputs, self._made(build_flows(*inputs), switch)
+                entry = inputs, self._build_table(build_flows(*inputs), switch)
             cached[name], tables[name] = entry, entry[1]
         # Keep the removed flows until the next change. A plan compiles new ports with placeholder numbers,
         # and the flows of these ports are removed while the ports wait for their real numbers.
         removed = ((name, self._known.get(name)) for name in gone)
-        self._former = {
+        self._removed_parts = {
             name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
         }
         self._known, self._tables = cached, tables
 
-    def _made(self, flows: Iterable[Entry], switch: Switch) -> FlowTable:
+    def _build_table(self, flows: Iterable[Entry], switch: Switch) -> FlowTable:
         flows = list(flows)
         table: FlowTable = dict(flows)
         if len(flows) != len(table):
@@ -111,7 +111,7 @@ class _AppCompiler:
         return table
 
 
-def _difference(
+def _diff_parts(
     alone: Iterable[Hashable], items: Items, now: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
     """Return the names of the flow groups (parts) to remove from the cache, and the parts to add.
@@ -119,9 +119,11 @@ def _difference(
     An item that is the same object as in the previous run is in neither list.
     """
     removed, added = list(alone), [part for part in now if isinstance(part, Part)]
-    new_items = _items(now)
+    new_items = _group_items(now)
     for part in {**items, **new_items}:
-        old_by_id, new_by_id = map(_by_identity, _middles(items.get(part, ()), new_items.get(part, ())))
+        old_by_id, new_by_id = map(
+            _by_identity, _strip_common_items(items.get(part, ()), new_items.get(part, ()))
+        )
         removed += [
             part(old_by_id[identity]).name for identity in filterfalse(new_by_id.__contains__, old_by_id)
         ]
@@ -129,19 +131,19 @@ def _difference(
     return removed, added
 
 
-def _items(asked: Iterable[Part | Parts]) -> Items:
+def _group_items(asked: Iterable[Part | Parts]) -> Items:
     return {group.part: group.items for group in asked if isinstance(group, Parts)}
 
 
-def _middles(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
+def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
     """Return both sequences without their common prefix and suffix. Usually only one item remains."""
-    begin = _alike(some, others)
+    begin = _common_prefix_length(some, others)
     some, others = some[begin:], others[begin:]
-    end = _alike(some[::-1], others[::-1])
+    end = _common_prefix_length(some[::-1], others[::-1])
     return some[: len(some) - end], others[: len(others) - end]
 
 
-def _alike(some: Sequence[Any], others: Sequence[Any]) -> int:
+def _common_prefix_length(some: Sequence[Any], others: Sequence[Any]) -> int:
     """Return the length of the common prefix of two sequences, comparing the items by identity."""
     is_identical = [*map(is_, some, others), False]
     return is_identical.index(False)

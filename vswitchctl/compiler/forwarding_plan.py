@@ -12,14 +12,14 @@ from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
 from vswitchctl.compiler.feature_hooks import Amendments, Memberships, amend, collect_amendments
 from vswitchctl.compiler.inputs import FAILED_TUNNELS, FORMER_BRIDGES, LAYOUT, TAGS, VNIS, uplink_nodes
 from vswitchctl.compiler.learning import learn_limit, learning_networks, network_limits
-from vswitchctl.compiler.migration_ports import between_hosts
+from vswitchctl.compiler.migration_ports import find_migration_bridges
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import HOST_END, Wiring
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Membership
 from vswitchctl.model.topology import LinuxBridge, Overlay, Topology, Uplink
-from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import Neighbour, forwarding, wires
 
 
@@ -33,7 +33,7 @@ class Site(NamedTuple):
 
     bridges: frozenset[str]
     vnis: Mapping[str, int]
-    failed: Failed = frozenset()
+    failed: FailedLinks = frozenset()
     between: frozenset[tuple[str, str]] = frozenset()
 
 
@@ -42,11 +42,11 @@ def _site(
     layout: Topology,
     wiring: Wiring,
     vnis: Mapping[str, int],
-    failed: Failed,
+    failed: FailedLinks,
     former: frozenset[tuple[str, str]],
 ) -> Site:
     bridges = frozenset(name for name in wiring.ovs.bridges if name in layout.nodes)
-    return Site(bridges, vnis, failed, between_hosts(layout, wiring, former))
+    return Site(bridges, vnis, failed, find_migration_bridges(layout, wiring, former))
 
 
 class ForwardingPlan:

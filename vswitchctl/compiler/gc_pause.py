@@ -13,7 +13,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-MANY = 10_000
+MIN_OBJECTS_TO_FREEZE = 10_000
 """At least this many new objects make the pauses of the garbage collector noticeable.
 
 With 500 ports, a single collection stopped every thread for 70 ms, and delayed every 25th new port.
@@ -50,7 +50,7 @@ class _Pause:
         self._was_on = False
         self._began = 0.0
         self._freezes = 0
-        self._kept = 0
+        self._survivor_count = 0
 
     def __enter__(self) -> None:
         with self._lock:
@@ -62,7 +62,7 @@ class _Pause:
 
     def __exit__(self, *_: object) -> None:
         try:  # Freeze without holding the lock. A finalizer may wait for another thread that needs the lock.
-            if gc.get_count()[0] >= MANY or monotonic() - self._began >= LONG:
+            if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or monotonic() - self._began >= LONG:
                 self._freeze()
         finally:
             with self._lock:
@@ -78,11 +78,11 @@ class _Pause:
         """
         gc.freeze()
         self._freezes += 1
-        if self._freezes % CHECKED == 0 and gc.get_freeze_count() > self._kept * GROWTH:
+        if self._freezes % CHECKED == 0 and gc.get_freeze_count() > self._survivor_count * GROWTH:
             gc.unfreeze()
             gc.collect()
             gc.freeze()
-            self._kept = gc.get_freeze_count()
+            self._survivor_count = gc.get_freeze_count()
 
 
 _PAUSE = _Pause()

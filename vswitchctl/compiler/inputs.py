@@ -13,7 +13,7 @@ from vswitchctl.model.state.intent import Places, Stored
 from vswitchctl.model.state.resources import Device, Facts, PortKey, TunnelEnds
 from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App
-from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.mtu import network_mtus
 
 APPS = Value[Sequence[App]]("apps")
@@ -35,7 +35,7 @@ ZONES = Value[Mapping[str, int]]("zones", compare=True)
 METERS = Value[Mapping[str, int]]("meters", compare=True)
 VNIS = Value[Mapping[str, int]]("vnis", compare=True)
 RULE_PLACES = Value[Places]("places", compare=True)
-FAILED_TUNNELS = Value[Failed]("failed", compare=True)
+FAILED_TUNNELS = Value[FailedLinks]("failed", compare=True)
 FORMER_BRIDGES = Value[frozenset[tuple[str, str]]]("former", compare=True)
 STORED_INPUTS: tuple[Value[Any], ...] = (
     TOPOLOGY,

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
-from vswitchctl.compiler.endpoints import Endpoint, Shared, exclusive, shared_ranges
+from vswitchctl.compiler.endpoints import Endpoint, SharedRanges, exclusive_addresses, shared_ranges
 from vswitchctl.compiler.feature_hooks import Collected, MacLocation
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
@@ -32,7 +32,7 @@ class _NetworkView(NamedTuple):
 
     tag: int
     has_local_endpoints: bool
-    shared: Shared
+    shared: SharedRanges
     ends: list[str]
     endpoints: list[Endpoint]
     peers: list[str]
@@ -114,14 +114,14 @@ def _endpoint_table(
     direct_ofport: int | None,
     tag: int,
     needs_addresses: bool,
-    shared: Shared,
+    shared: SharedRanges,
 ) -> MacTable:
     """Return the MAC and IP address entries of one interface on a bridge.
 
     An interface that belongs to another bridge has a `direct_ofport` only while its VM migrates.
     """
     mac, owner = endpoint.mac, endpoint.owner
-    addresses = exclusive(end, endpoint.addresses, shared) if needs_addresses else ()
+    addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()
     local_ofport = ofport if is_local else None
     return MacTable(
         (KnownMac(tag, mac, ofport, owner),),

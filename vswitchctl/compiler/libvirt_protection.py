@@ -12,7 +12,7 @@ from typing import NamedTuple
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.topology import Bridge, Topology, Vm, split_end
 
-UNPLUGGED = (
+NEXT_START_WARNING = (
     "the NIC will not be moved to Open vSwitch when the VM next starts. To prevent this, "
     "declare equivalent protection in the topology for each libvirt feature that the NIC uses "
     "(network filter, port isolation, rate limit)"
@@ -23,14 +23,14 @@ When the VM restarts, the daemon refuses to connect the new TAP device.
 """
 
 
-class Lost(NamedTuple):
+class LostProtection(NamedTuple):
     """A libvirt protection that a NIC loses. `remedy` says what to declare in the topology instead."""
 
     what: str
     remedy: str
 
 
-def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
+def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProtection]:
     """Yield each libvirt protection that a NIC loses on Open vSwitch and the topology does not replace."""
     interface = topology.interface(end)
     if interface is None:
@@ -40,14 +40,14 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
         "can allow all traffic"
     )
     if vif.filter and not interface.acls:
-        yield Lost(f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acls)
+        yield LostProtection(f"libvirt's network filter '{vif.filter}' has no effect on Open vSwitch", acls)
     if vif.isolated and not interface.acls:
-        yield Lost("libvirt's port isolation has no effect on Open vSwitch", acls)
+        yield LostProtection("libvirt's port isolation has no effect on Open vSwitch", acls)
     profile = topology.qos.get(interface.qos or "")
     if vif.outbound and (
         profile is None or profile.max_rate is None or profile.max_rate.way(inbound=False) is None
     ):
-        yield Lost(
+        yield LostProtection(
             "libvirt's outbound bandwidth limit has no effect on Open vSwitch",
             (
                 f"add 'qos: NAME' to the interface, and set 'max_rate: {{out: {vif.outbound}kbit}}' in that "
@@ -56,7 +56,7 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[Lost]:
         )
 
 
-def describe_losses(lost: Iterable[Lost]) -> str:
+def describe_losses(lost: Iterable[LostProtection]) -> str:
     """Return a message that lists the lost protections and then their remedies, or '' if none is lost."""
     losses = list(lost)
     if not losses:
@@ -69,7 +69,7 @@ def join_sentences(sentences: Iterable[str]) -> str:
     return ". Also, ".join(dict.fromkeys(filter(None, sentences)))
 
 
-def unprotected(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, Lost]]:
+def find_unprotected_interfaces(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, LostProtection]]:
     """Yield each VM interface that loses a libvirt protection on Open vSwitch, together with the loss."""
     if not any(vif.filter or vif.isolated or vif.outbound for vif in vms.vifs.values()):
         return

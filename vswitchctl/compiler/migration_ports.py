@@ -11,7 +11,7 @@ from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.topology import Topology, Vm, split_end
 
 
-def between_hosts(
+def find_migration_bridges(
     topology: Topology, wiring: Wiring, former: frozenset[tuple[str, str]]
 ) -> frozenset[tuple[str, str]]:
     """Return the additional bridges that migrating VMs need, as (interface, bridge) pairs.

@@ -16,7 +16,7 @@ from vswitchctl.model.topology import Uplink
 
 MANUAL: Final = "docs/how-to/connect-the-host.md in the manual"
 
-HANDLED = ("macvlan", "macvtap", "ipvlan", "ipvtap")
+RX_HANDLER_KINDS = ("macvlan", "macvtap", "ipvlan", "ipvtap")
 """These device types occupy the only rx_handler of their parent device (linux/netdevice.h)."""
 
 
@@ -29,14 +29,14 @@ class KernelUplink(NamedTuple):
     device: str
 
 
-class Hindrance(NamedTuple):
+class UplinkConflict(NamedTuple):
     """The reason why a network device cannot become a bridge port, and the remedy for the user."""
 
     what: str
     remedy: str
 
 
-def coming(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
+def unattached_devices(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
     """Return the devices that are not yet ports of the kernel datapath.
 
     Only these devices need a check, because the host loses nothing on a device that is already a port.
@@ -49,15 +49,15 @@ def coming(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
     return devices.difference(*(spec.devices(key.name) for key, spec in ports))
 
 
-def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
+def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict | None:
     """Return why the host's use of a device prevents adding it to a bridge, or None if nothing does."""
     device = port.device
     if use.name:
-        return Hindrance(
+        return UplinkConflict(
             f"'{device}' is an alternative name of interface '{use.name}'", f"write 'interface: {use.name}'"
         )
     if use.awaited is not None:
-        return Hindrance(
+        return UplinkConflict(
             (
                 f"the daemon is waiting for the host to configure interface '{device}', which had "
                 f"{' and '.join(use.awaited.configuration)} before the daemon started"
@@ -65,10 +65,10 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
             f"if the host no longer needs that configuration, delete the file {use.awaited.record}",
         )
     if use.master:
-        return _of_member(device, use)
-    upper_devices = [f"{name} ({kind})" for name, kind in use.above.items() if kind in HANDLED]
+        return _describe_member_conflict(device, use)
+    upper_devices = [f"{name} ({kind})" for name, kind in use.above.items() if kind in RX_HANDLER_KINDS]
     if upper_devices:
-        return Hindrance(
+        return UplinkConflict(
             (
                 f"interface '{device}' cannot become a bridge port, because it already passes its received "
                 f"frames to these devices: {', '.join(upper_devices)}"
@@ -81,7 +81,7 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
     if (use.addresses or use.default_route) and not port.uplink.shared_with_host:
         settings = [f"the IP address {', '.join(use.addresses)}"] if use.addresses else []
         settings += ["the default route"] if use.default_route else []
-        return Hindrance(
+        return UplinkConflict(
             (
                 f"this host uses interface '{device}' for its own traffic (the interface has "
                 f"{' and '.join(settings)}). Adding the interface to bridge '{port.bridge}' would stop that "
@@ -92,10 +92,10 @@ def hindrance(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
                 f"the host keep using this interface. For details, see {MANUAL}"
             ),
         )
-    return _of_vlans(port, use)
+    return _find_vlan_conflict(port, use)
 
 
-def abandoned(port: KernelUplink, moved: Collection[str]) -> Hindrance | None:
+def find_unsharing_conflict(port: KernelUplink, moved: Collection[str]) -> UplinkConflict | None:
     """Return an error if an uplink is no longer `shared_with_host`, although the host still uses it.
 
     `moved` contains the devices that the host currently uses through a port of a vswitchctl bridge.
@@ -103,7 +103,7 @@ def abandoned(port: KernelUplink, moved: Collection[str]) -> Hindrance | None:
     device = port.device
     if device not in moved or port.uplink.shared_with_host:
         return None
-    return Hindrance(
+    return UplinkConflict(
         (
             f"this host uses interface '{device}' through port '{host_port(device)}' of bridge "
             f"'{port.bridge}'. If that port were deleted, connections to this host, such as SSH, would be "
@@ -116,21 +116,21 @@ def abandoned(port: KernelUplink, moved: Collection[str]) -> Hindrance | None:
     )
 
 
-def _of_member(device: str, use: DeviceUse) -> Hindrance:
+def _describe_member_conflict(device: str, use: DeviceUse) -> UplinkConflict:
     problem = (
         f"interface '{device}' cannot become a bridge port, because it is a member of the {use.master_kind} "
         f"device '{use.master}'"
     )
     if use.master_kind in ("bond", "team"):
-        return Hindrance(problem, f"write 'interface: {use.master}'")
+        return UplinkConflict(problem, f"write 'interface: {use.master}'")
     if use.master_kind == "bridge":
         remedy = (
             "use the Linux bridge in the topology, and not its member interface. To do so, declare the "
             f"node '{use.master}: {{kind: linux-bridge, external: true, network: ...}}'. Alternatively, "
             f"detach the interface with: ip link set {device} nomaster"
         )
-        return Hindrance(problem, remedy)
-    return Hindrance(
+        return UplinkConflict(problem, remedy)
+    return UplinkConflict(
         problem,
         (
             "use another interface, or detach this interface from its master device with: ip link set "
@@ -139,7 +139,7 @@ def _of_member(device: str, use: DeviceUse) -> Hindrance:
     )
 
 
-def _of_vlans(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
+def _find_vlan_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict | None:
     """Return an error if a VLAN device of the host uses a VLAN tag that the uplink needs.
 
     The kernel delivers frames to a VLAN device before any other receiver (net/core/dev.c).
@@ -147,7 +147,7 @@ def _of_vlans(port: KernelUplink, use: DeviceUse) -> Hindrance | None:
     by_tag = {vlan: name for name, vlan in use.vlans.items()}
     for network, tag in port.uplink.trunk.items():
         if tag in by_tag:
-            return Hindrance(
+            return UplinkConflict(
                 (
                     f"the host's VLAN device '{by_tag[tag]}' receives all frames with VLAN tag {tag}, so "
                     f"network '{network}' would receive none of them"

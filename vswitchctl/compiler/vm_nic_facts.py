@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from vswitchctl.model.state.bridge_port import ISOLATED
 from vswitchctl.model.state.domains import (
-    BYPASSES,
+    BYPASS_REASONS,
     DEFAULT_MTU,
     Domain,
     DomainInterface,
@@ -21,10 +21,12 @@ from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Interface, Topology
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
-PLUGGABLE = ("ethernet", "bridge", "network")
+TAP_INTERFACE_TYPES = ("ethernet", "bridge", "network")
 """These types of libvirt's <interface> element have a TAP device on the host."""
 
-ENFORCEABLE = "give the VM a NIC of type ethernet, bridge or network, or set 'bypass: true' on the interface"
+BYPASS_REMEDY = (
+    "give the VM a NIC of type ethernet, bridge or network, or set 'bypass: true' on the interface"
+)
 """This remedy is shown if ACLs or rate limits cannot be enforced because a NIC bypasses the switch."""
 
 
@@ -35,7 +37,7 @@ def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOv
     libvirt has not replied since the daemon started, the NICs are identified by the metadata on their Open
     vSwitch ports.
     """
-    locator = _Known(domains, netlink, ovs)
+    locator = _NicLocator(domains, netlink, ovs)
     libvirt_errors = "; ".join(reason for _, reason in sorted(domains.silent.items()))
     vifs = locator.remembered(libvirt_errors) if libvirt_errors else {}
     unread = [domain for domain in domains.domains if domain.unread]
@@ -51,10 +53,10 @@ def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOv
     identifiers = frozenset(names) | {domain.uuid for domain in domains.domains}
     problems = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
     held = locator.held(libvirt_errors or next(iter(problems.values()))) if libvirt_errors or problems else {}
-    return VmFacts(vifs, identifiers, libvirt_errors, held, problems, _others(domains))
+    return VmFacts(vifs, identifiers, libvirt_errors, held, problems, _domains_by_mac(domains))
 
 
-def _others(domains: ObservedDomains) -> Mapping[str, str]:
+def _domains_by_mac(domains: ObservedDomains) -> Mapping[str, str]:
     """Map each MAC address to the name of its libvirt domain, or to '' if several NICs have the address."""
     domain_by_mac: dict[str, str] = {}
     for domain in domains.domains:
@@ -63,7 +65,7 @@ def _others(domains: ObservedDomains) -> Mapping[str, str]:
     return domain_by_mac
 
 
-def unenforced(topology: Topology, end: str, vif: Vif) -> str:
+def explain_unenforced_policy(topology: Topology, end: str, vif: Vif) -> str:
     """Return why the ACLs or rate limits of a VM interface cannot be enforced, or '' if all is in order."""
     interface = topology.interface(end)
     if vif.status != "bypasses" or interface is None or interface.bypass:
@@ -75,7 +77,9 @@ def unenforced(topology: Topology, end: str, vif: Vif) -> str:
     return ""
 
 
-def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[frozenset[str], frozenset[str]]:
+def find_tap_mismatches(
+    domains: ObservedDomains, netlink: ObservedNetlink
+) -> tuple[frozenset[str], frozenset[str]]:
     """Return the TAP devices without a domain, and the UUIDs of running domains with missing TAP devices.
 
     libvirt reports a domain only after the domain has started. The TAP devices exist earlier, and they
@@ -86,7 +90,7 @@ def unexplained(domains: ObservedDomains, netlink: ObservedNetlink) -> tuple[fro
         for domain in domains.domains
         if domain.active
         for interface in domain.interfaces
-        if interface.type in PLUGGABLE and interface.device
+        if interface.type in TAP_INTERFACE_TYPES and interface.device
     }
     missing = {uuid for device, uuid in devices.items() if device not in netlink.taps}
     return frozenset(netlink.taps.keys() - devices.keys()), frozenset(missing)
@@ -135,7 +139,7 @@ def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
     return marked is not None and bridge is not None and bridge.owner == marked.owner
 
 
-class _Known:
+class _NicLocator:
     def __init__(self, domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         self._silent = domains.silent
         self._own_networks = {
@@ -143,7 +147,7 @@ class _Known:
         }
         self._netlink = netlink
         taps = {spec.owner: device for device, spec in netlink.owned.taps.items() if self._detoured(device)}
-        self._ours = {
+        self._port_marks = {
             taps.get(spec.owner, key.name): spec.vif
             for key, spec in ovs.owned.ports.items()
             if spec.vif is not None
@@ -163,8 +167,8 @@ class _Known:
         return vifs
 
     def _vif(self, domain: Domain, interface: DomainInterface) -> Vif:
-        if interface.type not in PLUGGABLE:
-            explanation = BYPASSES.get(interface.type, "the NIC has no network device on this host")
+        if interface.type not in TAP_INTERFACE_TYPES:
+            explanation = BYPASS_REASONS.get(interface.type, "the NIC has no network device on this host")
             reason = f"a NIC of type '{interface.type}' bypasses the switch: {explanation}"
             return Vif(vm=domain.uuid, status="bypasses", reason=reason)
         if not domain.active:
@@ -182,7 +186,7 @@ class _Known:
             # A new libvirtd may have given the name of the device to another VM.
             return Vif(vm=domain.uuid, status="stale", reason=self._silent[domain.uri])
         else:
-            return self._plugged(domain, interface)
+            return self._running_vif(domain, interface)
         return Vif(
             vm=domain.uuid,
             status="pending",
@@ -209,9 +213,9 @@ class _Known:
     def _is_in_own_network(self, domain: Domain, interface: DomainInterface) -> bool:
         return interface.type == "network" and (domain.uri, interface.source) in self._own_networks
 
-    def _plugged(self, domain: Domain, interface: DomainInterface) -> Vif:
+    def _running_vif(self, domain: Domain, interface: DomainInterface) -> Vif:
         device = interface.device
-        marks = self._ours.get(device)
+        marks = self._port_marks.get(device)
         stale = self._silent.get(domain.uri, "")
         return Vif(
             device=device,
@@ -239,7 +243,7 @@ class _Known:
         if interface.bridge and interface.bridge == self._master(interface.device):
             # Prefer the current bridge, because the NIC may have moved since the daemon recorded its bridge.
             return _with_settings(interface.bridge, interface.port)
-        return self._former(interface.device, interface.port) or self._declared(interface)
+        return self._former_bridge(interface.device, interface.port) or self._declared_bridge(interface)
 
     def _is_taken(self, device: str) -> bool:
         """Check whether the daemon has removed a TAP device from its original Linux bridge.
@@ -255,7 +259,7 @@ class _Known:
     def _master(self, device: str) -> str:
         return "" if self._detoured(device) else self._netlink.taps[device]
 
-    def _former(self, device: str, port: str | None = None) -> str:
+    def _former_bridge(self, device: str, port: str | None = None) -> str:
         """Return the Linux bridge that a TAP device was in before the daemon took over the device.
 
         For a device that the daemon has not marked yet, return the current bridge. `port` contains the
@@ -265,7 +269,7 @@ class _Known:
         former = self._netlink.taps[device] if marked is None else marked.former
         return former if port is None else _with_settings(former.partition(" ")[0], port)
 
-    def _declared(self, interface: DomainInterface) -> str:
+    def _declared_bridge(self, interface: DomainInterface) -> str:
         """Return the Linux bridge and port settings from a NIC's XML, or '' if the bridge does not exist."""
         exists = interface.bridge in self._netlink.foreign_bridges
         return _with_settings(interface.bridge, interface.port) if exists else ""
@@ -277,14 +281,14 @@ class _Known:
         therefore counts only if its TAP device still has the daemon's ownership mark.
         """
         vifs = {}
-        for device, marks in self._ours.items():
+        for device, marks in self._port_marks.items():
             if device in self._netlink.owned.taps:
                 vif = Vif(
                     device=device,
                     vm=marks.vm_id,
                     interface_id=marks.iface_id,
                     master=self._master(device),
-                    linux_bridge=self._former(device),
+                    linux_bridge=self._former_bridge(device),
                     ovs_bridge=marks.former,
                     status="stale",
                     reason=reason,
@@ -305,7 +309,7 @@ class _Known:
                 device=device, master=spec.master, linux_bridge=spec.former, status="stale", reason=reason
             )
             for device, spec in self._netlink.owned.taps.items()
-            if device not in self._ours
+            if device not in self._port_marks
         }
 
 

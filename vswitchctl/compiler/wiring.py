@@ -73,7 +73,7 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
     return cache.get(host_wiring)
 
 
-def outer_wiring(
+def compile_tunnel_ends_and_uplinks(
     topology: Topology, facts: Facts, home: str
 ) -> tuple[TunnelEnds | None, tuple[KernelUplink, ...]]:
     """Return the tunnel requirements of a topology, and its uplinks on the kernel datapath.

@@ -121,7 +121,7 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
     for end in link.ends if builder.remarks else ():
         missing = builder.remarks.get(Owner(builder.topology.name, f"nodes/{end}"))
         if missing is not None:
-            _wait_for(builder, link, owner, missing)
+            _report_missing_device(builder, link, owner, missing)
             return
     if any(_has_only_vlans(builder, end) for end in link.ends):
         return
@@ -144,7 +144,7 @@ def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
     return isinstance(node, Namespace) and builder.topology.interface(end) is None
 
 
-def _wait_for(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark) -> None:
+def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark) -> None:
     """Report a link to a missing device, and the interface at its other end."""
     builder.remarks[owner] = missing
     for end in link.ends:

@@ -16,7 +16,7 @@ from vswitchctl.model.state.resources import (
     TunSpec,
 )
 from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Node, Tun
-from vswitchctl.topology.queries.routing import default_gateways, lone_gateways
+from vswitchctl.topology.queries.routing import default_gateways, find_off_prefix_gateways
 
 
 def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
@@ -37,7 +37,7 @@ def _add_namespace(builder: WiringBuilder, name: str, node: Namespace, owner: Ow
         routes |= {RouteSpec(to, via) for _, to, via in default_gateways(builder.topology, node)}
         routes |= {
             RouteSpec(str(ip_network(gateway)), "", device)
-            for device, gateway in lone_gateways(builder.topology, node)
+            for device, gateway in find_off_prefix_gateways(builder.topology, node)
         }
     builder.netlink.namespaces[name] = NamespaceSpec(owner, frozenset(routes))
     if type(node) is Tun:

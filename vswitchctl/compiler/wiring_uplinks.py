@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 from vswitchctl.compiler.feature_hooks import CompileHooks
-from vswitchctl.compiler.used_uplinks import Hindrance, KernelUplink, abandoned, hindrance
+from vswitchctl.compiler.used_uplinks import (
+    KernelUplink,
+    UplinkConflict,
+    find_unsharing_conflict,
+    find_uplink_conflict,
+)
 from vswitchctl.compiler.wiring_builder import HOST_END, UplinkAttachment, WiringBuilder, datapath_type
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.host_device import host_port, host_port_peer
@@ -25,7 +30,7 @@ def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             conflicts = {
                 candidate.device: conflict
                 for candidate in devices
-                if (conflict := _hindrance(builder, candidate)) is not None
+                if (conflict := _find_conflict(builder, candidate)) is not None
             }
             if conflicts:
                 builder.refuse(f"nodes/{end}", owner, "; ".join(next(iter(conflicts.values()))))
@@ -40,9 +45,11 @@ def add_uplink(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.add_port(bridge_name, end, members[0], OvsPortSpec(owner))
 
 
-def _hindrance(builder: WiringBuilder, at: KernelUplink) -> Hindrance | None:
+def _find_conflict(builder: WiringBuilder, at: KernelUplink) -> UplinkConflict | None:
     use = builder.facts.used.get(at.device)
-    return abandoned(at, builder.facts.moved) or (None if use is None else hindrance(at, use))
+    return find_unsharing_conflict(at, builder.facts.moved) or (
+        None if use is None else find_uplink_conflict(at, use)
+    )
 
 
 def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:

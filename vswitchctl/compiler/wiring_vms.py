@@ -5,15 +5,20 @@ from __future__ import annotations
 from copy import copy
 from dataclasses import replace
 
-from vswitchctl.compiler.checksum_detour import detour, needs_detour
-from vswitchctl.compiler.libvirt_protection import UNPLUGGED, describe_losses, join_sentences, lost_protection
-from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, names_other_network, unenforced
+from vswitchctl.compiler.checksum_detour import build_detour, needs_detour
+from vswitchctl.compiler.libvirt_protection import (
+    NEXT_START_WARNING,
+    describe_losses,
+    join_sentences,
+    lost_protection,
+)
+from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy, names_other_network
 from vswitchctl.compiler.wiring_builder import VlanPorts, Wiring, WiringBuilder
 from vswitchctl.model.document.vlan_interfaces import carrier_of, tag_of
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey, Remark, TapSpec, VifMarks
 from vswitchctl.model.topology import Link, LinuxBridge, Vm, split_end
-from vswitchctl.topology.graph.mtu import longest, too_long
+from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu_network
 
 
 def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
@@ -57,7 +62,7 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
     )
 
 
-def _former(vif: Vif, wanted: str) -> str:
+def _bridge_after_release(vif: Vif, wanted: str) -> str:
     """Return the Linux bridge to which a TAP device goes back when the daemon releases the device.
 
     This is the original bridge, unless libvirt has since moved the device to another bridge.
@@ -79,30 +84,30 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         in_linux = isinstance(builder.topology.nodes[bridge], LinuxBridge)
         if in_linux and not vif.device:
             vif = builder.facts.vms.held.get(owner.text, vif)
-        lost = "" if in_linux else _lost(builder, end, vif)
+        lost = "" if in_linux else _describe_lost_protection(builder, end, vif)
         if lost and vif.device and not vif.ours:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
             # The NIC has moved to another network, and gets no port until the intent database records the
             # move.
-            builder.netlink.taps[vif.device] = TapSpec(owner, _former(vif, ""))
+            builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
             marks = VifMarks(vif.interface_id, mac, vif.vm, node.domain, vif.ovs_bridge)
             port, master = vif.device, ""
             if needs_detour(vif) and not builder.tx_checksum:
                 mtu = max(vif.mtu, builder.link_mtu(end, bridge))
-                builder.detours.append(detour(builder.topology.name, end, bridge, owner, mtu))
+                builder.detours.append(build_detour(builder.topology.name, end, bridge, owner, mtu))
                 port, master = builder.detours[-1].port, builder.detours[-1].bridge
-            builder.netlink.taps[vif.device] = TapSpec(owner, _former(vif, master), master)
+            builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, master), master)
             builder.add_port(bridge, end, port, OvsPortSpec(owner, vif=marks))
         elif vif.device:
             vif = _tap_in_linux_bridge(builder, vif, bridge, owner)
-        _remark(builder, end, owner, vif, lost)
+        _record_nic_status(builder, end, owner, vif, lost)
 
 
-def _lost(builder: WiringBuilder, end: str, vif: Vif) -> str:
+def _describe_lost_protection(builder: WiringBuilder, end: str, vif: Vif) -> str:
     """Describe the libvirt protections that a NIC or its VLAN interfaces lose on Open vSwitch."""
     descriptions = (
         describe_losses(lost_protection(builder.topology, name, vif)) for name in (end, *builder.tagged[end])
@@ -120,7 +125,7 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         vif = builder.facts.vms.vif(VifKey(node.domain, interface))
         if end in builder.coming and not vif.ours:
             continue
-        _remark(builder, end, owner, vif, "")
+        _record_nic_status(builder, end, owner, vif, "")
         device = builder.ports.get((bridge, carrier_of(end)))
         if device is None:
             continue
@@ -131,7 +136,7 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         builder.vlans[bridge, end] = VlanPorts(device, PortKey(bridge, far), tag_of(interface))
 
 
-def _remark(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) -> None:
+def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) -> None:
     """Record the status of a NIC's link and interface, for example if the NIC has no port."""
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
@@ -139,7 +144,7 @@ def _remark(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) 
     node, name = builder.topology.nodes[split_end(end)[0]], split_end(end)[1]
     if interface is None or not isinstance(node, Vm):
         return
-    remark = _nic_remark(builder, end, longest(node, name, builder.mtus), vif, lost)
+    remark = _nic_remark(builder, end, find_largest_mtu_network(node, name, builder.mtus), vif, lost)
     if remark is not None:
         builder.remarks[Owner(builder.topology.name, f"interfaces/{end}")] = remark
 
@@ -149,13 +154,13 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: 
 
     `lost` describes the libvirt protections that the NIC has lost or would lose on Open vSwitch.
     """
-    unprotected = unenforced(builder.topology, end, vif)
+    unprotected = explain_unenforced_policy(builder.topology, end, vif)
     if unprotected:
-        return Remark("failed", f"{unprotected}; {ENFORCEABLE}")
+        return Remark("failed", f"{unprotected}; {BYPASS_REMEDY}")
     if vif.status != "in-sync":
         return Remark(vif.status, vif.reason if vif.device else join_sentences((vif.reason, lost)))
-    mtu_warning = "; ".join(too_long(vif.mtu, network, builder.mtus[network]) or ())
-    reason = join_sentences((mtu_warning, f"{lost} ({UNPLUGGED})" if lost else ""))
+    mtu_warning = "; ".join(describe_mtu_problem(vif.mtu, network, builder.mtus[network]) or ())
+    reason = join_sentences((mtu_warning, f"{lost} ({NEXT_START_WARNING})" if lost else ""))
     return Remark("in-sync", reason) if reason else None
 
 
@@ -171,7 +176,7 @@ def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: O
             "interface to an Open vSwitch bridge instead of a Linux bridge"
         )
         return replace(vif, status="pending", reason=reason)
-    former = _former(vif, bridge)
+    former = _bridge_after_release(vif, bridge)
     if not former.partition(" ")[0] == bridge == vif.master:
         builder.netlink.taps[vif.device] = TapSpec(owner, former, master=bridge)
     return vif

@@ -71,13 +71,17 @@ def _delete_with_loop(settings: Settings) -> list[str]:
     from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
     from vswitchctl.daemon.switch import Switch
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks
-    from vswitchctl.reconcile.remote.switches import Unreported
+    from vswitchctl.reconcile.remote.switches import ReadOnlyIntentStore
 
     with ExitStack() as stack:
         stack.enter_context(single_instance())
         switch = stack.enter_context(closing(Switch(settings, served=False)))
         loop = create_loop(
-            switch=switch, store=Unreported(dict), apps=load_apps(), notifier=ChangeNotifier(), stack=stack
+            switch=switch,
+            store=ReadOnlyIntentStore(dict),
+            apps=load_apps(),
+            notifier=ChangeNotifier(),
+            stack=stack,
         )
         last_pass = loop.finish(REMOTE_SWITCH_TIMEOUT)
         if not last_pass.stale:

@@ -19,7 +19,7 @@ from pathlib import Path
 from vswitchctl import config_file
 from vswitchctl.daemon.readiness import READY_FD
 from vswitchctl.daemon.service import Service
-from vswitchctl.drivers.dnsmasq.instance import end_services
+from vswitchctl.drivers.dnsmasq.instance import stop_services
 from vswitchctl.drivers.host_ports import moved_devices
 from vswitchctl.drivers.ovsdb.place import start_remedy
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
@@ -30,13 +30,13 @@ from vswitchctl.errors import Conflict, UserError
 from vswitchctl.settings import PREFIX, Settings, answers
 from vswitchctl.time_scale import scaled
 
-LAST_SECONDS = scaled(30.0)
+EXIT_TIMEOUT = scaled(30.0)
 """The timeout in seconds for a daemon to exit after its start has failed."""
 
-SETTLE_SECONDS = scaled(90.0)
+SETTLE_TIMEOUT = scaled(90.0)
 """The timeout in seconds for a daemon to reply after starting, or to exit after SIGTERM."""
 
-LOOK_SECONDS = 0.1
+POLL_INTERVAL = 0.1
 """The polling interval in seconds while waiting for a daemon to start or exit."""
 
 Report = Callable[[str], None]
@@ -48,7 +48,7 @@ JSON output, so they must not change. A `tell` callback receives a sentence for 
 
 OVS_PROCESSES = ("ovsdb-server", "ovs-vswitchd")
 
-SYSTEM = "unix:/run/openvswitch/db.sock"
+SYSTEM_OVSDB_REMOTE = "unix:/run/openvswitch/db.sock"
 """The address of the OVSDB socket of the system's Open vSwitch."""
 
 
@@ -61,7 +61,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
 
     Raise UserError if a component cannot be started.
     """
-    service = _service(settings)
+    service = _find_service(settings)
     if service is not None:
         report("the service is already running" if service.running else "service")
         service.start()
@@ -69,7 +69,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
         if not system_ovs_running(settings.renewed()):
             raise UserError(
                 "the vswitchctl service needs the system's Open vSwitch, which is not running",
-                start_remedy(SYSTEM),
+                start_remedy(SYSTEM_OVSDB_REMOTE),
             )
         return
     settings.make_directories()
@@ -92,7 +92,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
                 "the private Open vSwitch", was_running=all(initial_pids[name] for name in OVS_PROCESSES)
             )
         )
-    if _runs(settings):
+    if _is_daemon_running(settings):
         report("daemon is already running")
         start_supervisor(settings)
         tell(_start_sentence("the daemon", was_running=True))
@@ -112,7 +112,7 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     The databases and Open vSwitch keep running. If no daemon is running, this function calls `up`. If neither
     `up` nor systemd started the daemon, raise UserError and leave the daemon running.
     """
-    service = _service(settings)
+    service = _find_service(settings)
     if service is not None:
         report("service")
         service.restart()
@@ -133,14 +133,14 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     if pid is None:
         up(settings, report, tell)
         return
-    settings = settings.completed(_environment(pid))
+    settings = settings.completed(_read_environment(pid))
     report("daemon")
     end_process(pid)
     _start_daemon(settings)
     tell("Restarted the daemon.")
 
 
-def _service(settings: Settings) -> Service | None:
+def _find_service(settings: Settings) -> Service | None:
     """Return the systemd service that this command should control, if there is such a service.
 
     Return None if the service is not installed, if `up` started the daemon directly, or if the environment
@@ -179,13 +179,13 @@ def _start_daemon(settings: Settings) -> None:
         start_supervisor(settings)
 
 
-def _environment(pid: int) -> dict[str, str]:
+def _read_environment(pid: int) -> dict[str, str]:
     """Return the environment variables that a process was started with."""
     text = os.fsdecode(Path(f"/proc/{pid}/environ").read_bytes())
     return {name: value for name, _, value in (pair.partition("=") for pair in text.split("\0"))}
 
 
-def _runs(settings: Settings) -> bool:
+def _is_daemon_running(settings: Settings) -> bool:
     """Return whether a daemon is running and accepts connections on the API socket.
 
     If the daemon is starting or exiting, wait for the outcome. Raise UserError if the wait times out.
@@ -193,9 +193,9 @@ def _runs(settings: Settings) -> bool:
     pid = read_pid(_pidfile(settings), "vswitchctl")
     if pid is None:
         return False
-    deadline = time.monotonic() + SETTLE_SECONDS
+    deadline = time.monotonic() + SETTLE_TIMEOUT
     while not answers(settings.api_socket):
-        if wait_exit(pid, LOOK_SECONDS):
+        if wait_exit(pid, POLL_INTERVAL):
             return False
         if time.monotonic() > deadline:
             raise UserError(
@@ -225,7 +225,7 @@ def _spawn(settings: Settings) -> None:
         pidfile.write_text(f"{process.pid}\n")
         pidfile.chmod(0o600)
         if ready_pipe.readline() != b"ready\n":
-            process.wait(timeout=LAST_SECONDS)
+            process.wait(timeout=EXIT_TIMEOUT)
             pidfile.unlink()
             raise UserError(
                 f"the daemon exited during startup: {_last_line(log)}", f"read the log file {log}"
@@ -247,14 +247,14 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
     if purge:
         embedded.check_purge()
     elif not system_ovs_running(settings):
-        _refuse_cut_off()
+        _check_host_stays_connected()
     initial_pids = embedded.status()
     had_daemon = stop_daemon(settings, report, tell)
     if purge:
         report("networks")
         # These imports are local because they take a second and only a purge needs them.
         from vswitchctl.daemon.cleanup import delete_networks
-        from vswitchctl.daemon.switch import FORMER_COUNTS
+        from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
 
         for reason in delete_networks(settings):
             report(f"left as it is: {reason}")
@@ -262,14 +262,14 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
         if not system_ovs_running(settings):
             # If the clean-up failed to remove an uplink port, the host's own traffic may still depend on the
             # switch.
-            _refuse_cut_off()
-        (settings.run_dir / FORMER_COUNTS).unlink(missing_ok=True)
+            _check_host_stays_connected()
+        (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
     report("databases and switch")
     if not system_ovs_running(settings):
-        end_services()
+        stop_services()
         _seal_kernel_ports()
     embedded.down(purge=purge)
-    _tell_stopped(settings, initial_pids, had_daemon, tell)
+    _report_stopped(settings, initial_pids, had_daemon, tell)
     if purge:
         tell("Deleted this host's networks and its stored state.")
 
@@ -296,7 +296,9 @@ def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ig
     return stops_service or pid is not None
 
 
-def _tell_stopped(settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report) -> None:
+def _report_stopped(
+    settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report
+) -> None:
     """Report which servers `down` stopped. `before` holds the previous process ID of each server."""
     if any(before[name] for name in OVS_PROCESSES):
         tell("Stopped the private Open vSwitch.")
@@ -321,7 +323,7 @@ def _seal_kernel_ports() -> None:
             netlink.seal_kernel_ports()
 
 
-def _refuse_cut_off() -> None:
+def _check_host_stays_connected() -> None:
     """Raise Conflict if stopping Open vSwitch would disconnect this host from the network."""
     devices = ", ".join(moved_devices())
     if devices:

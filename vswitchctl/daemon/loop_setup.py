@@ -14,7 +14,7 @@ from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.netlink import NetlinkDriver
-from vswitchctl.drivers.netlink.bridge_guard import guard
+from vswitchctl.drivers.netlink.bridge_guard import create_guard_table
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
@@ -113,7 +113,7 @@ def create_loop(
     notifier.loop = loop
     switch.hand_over(notifier.notify)
     remote.on_change = loop.mark
-    tap_guard = TapGuard(guard)
+    tap_guard = TapGuard(create_guard_table)
     stack.callback(tap_guard.restore)
     loop.watch(boot_guard)
     loop.watch(tap_guard)

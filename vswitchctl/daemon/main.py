@@ -24,7 +24,7 @@ from vswitchctl.drivers.processes.supervisor import Supervisor
 from vswitchctl.feature import load_hooks
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.full_replica import WholeIntent
+from vswitchctl.intent.full_replica import FullReplica
 from vswitchctl.intent.reporter import Reporter
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pki.directory import Directory
@@ -35,10 +35,10 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-STOP_SECONDS = scaled(30.0)
+STOP_TIMEOUT = scaled(30.0)
 """The timeout in seconds for a running reconcile pass to finish when the daemon stops."""
 
-Listening = list[tuple[tuple[str, ...], TlsFiles]]
+ListenerConfigs = list[tuple[tuple[str, ...], TlsFiles]]
 """Groups of TCP listen addresses, each with the TLS certificate files for those addresses."""
 
 
@@ -50,14 +50,14 @@ def run(settings: Settings, switch: Switch) -> None:
     that `vswitchctl up` starts is responsible for Open vSwitch.
     """
     settings.make_directories()
-    listening = _listening(settings)
+    listening = _listener_configs(settings)
     for addresses, files in listening:
         if addresses:
             files.context()  # Load the certificates now, so that errors are reported before anything starts.
     embedded = Embedded(settings)
     embedded.up_intent()
     with ExitStack() as stack:
-        restarts = _supervise(settings, embedded, stack)
+        restarts = _supervise_database(settings, embedded, stack)
         notifier, instruments, recorder = ChangeNotifier(), switch.instruments, switch.recorder
         connect = partial(
             IntentDatabase,
@@ -72,7 +72,7 @@ def run(settings: Settings, switch: Switch) -> None:
             on_change=notifier.notify, on_arrivals=notifier.notify_workers, only_own=not is_standalone
         )
         stack.callback(store.close)
-        site_store = store if is_standalone else stack.enter_context(closing(WholeIntent(store, connect)))
+        site_store = store if is_standalone else stack.enter_context(closing(FullReplica(store, connect)))
         reporter = stack.enter_context(closing(Reporter(store)))
         # The topologies arrive from the intent database in the background while the OpenFlow apps load.
         apps = load_apps()
@@ -101,9 +101,9 @@ def run(settings: Settings, switch: Switch) -> None:
         loop.watch(RestartEvents(RestartLog(DIRECTORY).read, recorder.journal))
         restart_events = RestartEvents(restarts.read, recorder.journal)
         loop.watch(restart_events)
-        thread = threading.Thread(target=_reconcile, args=[loop], name="reconcile", daemon=True)
+        thread = threading.Thread(target=_run_reconcile_loop, args=[loop], name="reconcile", daemon=True)
         thread.start()
-        stack.callback(thread.join, timeout=STOP_SECONDS)
+        stack.callback(thread.join, timeout=STOP_TIMEOUT)
         stack.callback(loop.stop)
         # The API is imported late, so that the first reconcile pass does not have to wait for the import.
         from vswitchctl.daemon.serving import serve_api
@@ -126,7 +126,7 @@ def run(settings: Settings, switch: Switch) -> None:
         )
 
 
-def _supervise(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
+def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
     """Supervise the embedded intent database, and return the log of server restarts.
 
     If `vswitchctl up` started the daemon, a separate supervisor process does this work instead.
@@ -137,7 +137,7 @@ def _supervise(settings: Settings, embedded: Embedded, stack: ExitStack) -> Rest
     return log
 
 
-def _listening(settings: Settings) -> Listening:
+def _listener_configs(settings: Settings) -> ListenerConfigs:
     """Return the addresses and TLS files of the listeners for API users and for other hosts.
 
     Users authenticate with tokens, and hosts with certificates. Raise UserError if `peer_listen` is invalid.
@@ -150,11 +150,11 @@ def _listening(settings: Settings) -> Listening:
     ]
 
 
-def _reconcile(loop: Loop) -> None:
+def _run_reconcile_loop(loop: Loop) -> None:
     """Run the reconcile loop, and exit the process if the loop crashes.
 
     A daemon without its loop must not appear healthy, and exiting allows a restart. An exception during
-    shutdown is not a crash, because the daemon closes its connections after `STOP_SECONDS` even if a
+    shutdown is not a crash, because the daemon closes its connections after `STOP_TIMEOUT` even if a
     reconcile pass is still running.
     """
     try:

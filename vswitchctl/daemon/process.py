@@ -11,14 +11,14 @@ import sys
 from vswitchctl import logs
 from vswitchctl.settings import Settings
 
-SWITCH_SECONDS = 0.001
+THREAD_SWITCH_INTERVAL = 0.001
 """Python's thread switch interval in seconds.
 
 The interval limits how long the flow compiler can delay a thread that has received data on a socket. A flow
 dump has a few hundred messages. With the default of 5 ms, these delays made up most of the dump's duration.
 """
 
-COLLECT = (700, 10, 10)
+DEFAULT_GC_THRESHOLDS = (700, 10, 10)
 """Python's default garbage collection thresholds, which the daemon restores after it starts.
 
 CLI commands and the daemon's startup use a different threshold, which `vswitchctl/cli/main.py` sets.
@@ -27,11 +27,11 @@ CLI commands and the daemon's startup use a different threshold, which `vswitchc
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
 """The parameter numbers for mallopt(3), as defined in malloc.h."""
 
-LARGE = 128 * 1024
+MALLOC_THRESHOLD = 128 * 1024
 """The mmap and trim threshold of malloc in bytes. The value equals glibc's initial default."""
 
 
-def return_memory() -> None:
+def configure_malloc() -> None:
     """Configure glibc with mallopt(3) so that it returns freed memory to the operating system.
 
     By default, glibc raises its thresholds to fit the largest freed block. With fixed thresholds, large
@@ -41,15 +41,19 @@ def return_memory() -> None:
     # A C library other than glibc may not have mallopt().
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
-        for option, value in ((M_ARENA_MAX, 1), (M_MMAP_THRESHOLD, LARGE), (M_TRIM_THRESHOLD, LARGE)):
+        for option, value in (
+            (M_ARENA_MAX, 1),
+            (M_MMAP_THRESHOLD, MALLOC_THRESHOLD),
+            (M_TRIM_THRESHOLD, MALLOC_THRESHOLD),
+        ):
             mallopt(option, value)
 
 
 def set_up(settings: Settings) -> None:
     """Set up the allocator, the log, stack dumps and thread switching. Call this before any thread starts."""
-    return_memory()
+    configure_malloc()
     logs.set_up(settings.log_level, settings.log_format)
-    sys.setswitchinterval(SWITCH_SECONDS)
+    sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
     # faulthandler writes from the signal handler itself, so the dump also works while Python is deadlocked.
     # Source: https://docs.python.org/3/library/faulthandler.html
     faulthandler.register(signal.SIGUSR1, all_threads=True)
@@ -58,4 +62,4 @@ def set_up(settings: Settings) -> None:
 def after_imports() -> None:
     """Exclude imported objects from garbage collection, and restore the default thresholds."""
     gc.freeze()
-    gc.set_threshold(*COLLECT)
+    gc.set_threshold(*DEFAULT_GC_THRESHOLDS)

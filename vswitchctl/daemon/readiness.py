@@ -13,7 +13,7 @@ READY_FD = "VSWITCHCTL_READY_FD"
 The daemon writes one line to the pipe when the daemon is ready.
 """
 
-NOTIFY: Final = "NOTIFY_SOCKET"
+NOTIFY_SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
 """The environment variable in which systemd passes its notification socket. See sd_notify(3).
 
 systemd sets the variable for a service with Type=notify.
@@ -28,7 +28,7 @@ def started_by_up() -> bool:
     return READY_FD in os.environ
 
 
-def say_ready() -> None:
+def report_ready() -> None:
     """Notify `vswitchctl up` or systemd that the daemon is ready, if either started the daemon."""
     notify_systemd("READY=1")
     descriptor = os.environ.pop(READY_FD, None)
@@ -39,7 +39,7 @@ def say_ready() -> None:
 
 def notify_systemd(state: str) -> None:
     """Send a state such as READY=1 to systemd if systemd started this process. See sd_notify(3)."""
-    address = os.environ.get(NOTIFY, "")
+    address = os.environ.get(NOTIFY_SOCKET_VARIABLE, "")
     if not address:
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender, suppress(OSError):

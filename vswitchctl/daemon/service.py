@@ -16,7 +16,7 @@ UNIT: Final = "vswitchctl.service"
 BOOTED: Final = Path("/run/systemd/system")
 """A directory that exists only if systemd is the init system. See sd_booted(3)."""
 
-COMMAND_SECONDS: Final = scaled(400.0)
+SYSTEMCTL_TIMEOUT: Final = scaled(400.0)
 """The timeout in seconds for a systemctl command. The value exceeds the unit's TimeoutStartSec=."""
 
 
@@ -59,13 +59,13 @@ class Service:
 
 
 def _state() -> Mapping[str, str]:
-    if not _boots_this_host():
+    if not _is_managed_by_systemd():
         return {}
     text = _systemctl("show", UNIT, "--property=LoadState,ActiveState").stdout
     return dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
 
 
-def _boots_this_host() -> bool:
+def _is_managed_by_systemd() -> bool:
     """Return whether systemd is process 1 and runs in the current network namespace.
 
     A command in another namespace, such as in a container or a test, must control the daemon of that
@@ -86,6 +86,6 @@ def _systemctl(*arguments: str) -> subprocess.CompletedProcess[str]:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=COMMAND_SECONDS,
+        timeout=SYSTEMCTL_TIMEOUT,
         check=False,
     )

@@ -16,16 +16,16 @@ from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
 from vswitchctl.cluster.liveness import is_daemon_working
 from vswitchctl.cluster.members import Cluster
-from vswitchctl.cluster.own_member import ANSWER_SECONDS, OwnMember
+from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.daemon.loop_setup import ChangeNotifier
-from vswitchctl.daemon.readiness import say_ready
+from vswitchctl.daemon.readiness import report_ready
 from vswitchctl.diagnostics.doctor.collect import Doctor
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
-from vswitchctl.drivers.ovsdb.place import OvsPlace
+from vswitchctl.drivers.ovsdb.place import OvsLocator
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.intent.database import IntentDatabase
@@ -50,7 +50,7 @@ def serve_api(
     *,
     settings: Settings,
     apps: Sequence[App],
-    place: OvsPlace,
+    place: OvsLocator,
     loop: LoopHandle,
     local_store: IntentDatabase,
     site_store: Database,
@@ -97,7 +97,7 @@ def serve_api(
         peers=peers,
         hand_over=coordinator.send,
         aborted=coordinator.aborted,
-        process_problems=_problems(settings, restart_events, stack),
+        process_problems=_monitor_process_problems(settings, restart_events, stack),
         settings=lambda: place.settings,
     )
     notifier.subscribe(coordinator.wake)
@@ -119,7 +119,7 @@ def serve_api(
         worker.start()
     app = create_app(host, TokenService(local_store), limits, peers)
     tcp = [Tcp(addresses, files) for addresses, files in listening]
-    serve(app, settings.api_socket, ready=say_ready, tcp=tcp, limits=limits)
+    serve(app, settings.api_socket, ready=report_ready, tcp=tcp, limits=limits)
 
 
 def _create_migration_coordinator(
@@ -145,12 +145,14 @@ def _create_migration_coordinator(
     )
 
 
-def _problems(settings: Settings, restarts: RestartEvents, stack: ExitStack) -> Callable[[], tuple[str, ...]]:
+def _monitor_process_problems(
+    settings: Settings, restarts: RestartEvents, stack: ExitStack
+) -> Callable[[], tuple[str, ...]]:
     """Start monitoring this host's member of the database cluster.
 
     Return a function that lists the problems of that member and of the host's server processes. The daemon
     includes these problems in its status replies to other hosts.
     """
-    member = stack.enter_context(closing(OwnMember(Cluster(settings, ANSWER_SECONDS))))
+    member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
     member.start()
     return lambda: (*restarts.problems(), *member.problems())

@@ -17,13 +17,13 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.place import OvsPlace
+from vswitchctl.drivers.ovsdb.place import OvsLocator
 from vswitchctl.errors import RetryableError
 from vswitchctl.pipeline.punt import Answer, PacketIn, PacketOut
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.settings import Settings
 
-FORMER_COUNTS = "former-counts.json"
+DELETED_FLOW_COUNTERS_FILE = "former-counts.json"
 """The name of the file that preserves the counters of deleted flows.
 
 The file is in `settings.run_dir`, so a reboot clears it together with the switch's own counters.
@@ -44,7 +44,7 @@ class Switch:
         packet-in messages.
         """
         self._served = served
-        self.place = OvsPlace(settings)
+        self.place = OvsLocator(settings)
         self.instruments, self.recorder = Instruments(), Recorder(Journal())
         self.answer: Answer | None = None
         """The handler for packet-in messages. While the handler is None, the messages are dropped."""
@@ -60,10 +60,10 @@ class Switch:
             self.openflow = OpenFlowDriver(
                 self.place.rundir,
                 self._flows_changed,
-                on_packet=self._answer if served else None,
+                on_packet=self._handle_packet_in if served else None,
                 on_session=self.recorder.session if served else None,
                 on_port=self.recorder.port if served else None,
-                former=settings.run_dir / FORMER_COUNTS,
+                former=settings.run_dir / DELETED_FLOW_COUNTERS_FILE,
             )
             self.replica = FlowReplica(self.openflow)
 
@@ -98,12 +98,12 @@ class Switch:
         if self._on_change is not None:
             self._on_change(bridge)
 
-    def _answer(self, packet: PacketIn) -> Iterable[PacketOut]:
+    def _handle_packet_in(self, packet: PacketIn) -> Iterable[PacketOut]:
         return () if self.answer is None else self.answer(packet)
 
 
 @contextmanager
-def opened(settings: Settings) -> Iterator[Switch]:
+def open_switch(settings: Settings) -> Iterator[Switch]:
     """Set up this process as the host's only daemon, and connect to Open vSwitch."""
     process.set_up(settings)
     with single_instance(), closing(Switch(settings)) as switch:

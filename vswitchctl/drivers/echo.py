@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from vswitchctl.frames import echo_request
-from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.time_scale import scaled
 
 ECHO_TIMEOUT: Final = scaled(1.0)
@@ -34,7 +34,7 @@ IP_HEADER: Final = {4: 20, 6: 40}
 _ICMP: Final = struct.Struct("!BBHHH")
 
 
-def echoes(sizes: Mapping[str, int]) -> dict[str, Echo]:
+def ping_addresses(sizes: Mapping[str, int]) -> dict[str, PingResult]:
     """Ping all addresses at once. `sizes` maps each address to the size of the IP packets that should pass.
 
     The function returns as soon as all full-sized requests have a reply. Raises OSError without permission.
@@ -68,8 +68,8 @@ class _Pinger:
             self.socket.connect((address, 0))
 
     @property
-    def result(self) -> Echo:
-        return Echo(self._largest > 0, self._largest >= self._size, self._largest)
+    def result(self) -> PingResult:
+        return PingResult(self._largest > 0, self._largest >= self._size, self._largest)
 
     def close(self) -> None:
         self.socket.close()

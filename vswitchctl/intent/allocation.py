@@ -9,7 +9,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
-from vswitchctl.intent.rule_places import allocate_places
+from vswitchctl.intent.rule_places import allocate_rule_numbers
 from vswitchctl.model.document.placement import HOME, placement, remote_switches, tunnel_ends
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Intent, Stored
@@ -30,7 +30,7 @@ from vswitchctl.model.topology import (
 )
 
 
-def _numbers(
+def _allocate_numbers(
     names: Collection[str],
     kept: Mapping[str, int],
     used: Collection[int],
@@ -73,7 +73,7 @@ def allocate_tags(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]
         )
 
     declared = {name: net.vlan for name, net in topology.networks.items() if net.vlan is not None}
-    return _numbers(topology.networks, kept, (), range(VLAN_MIN, VLAN_MAX + 1), spent, declared)
+    return _allocate_numbers(topology.networks, kept, (), range(VLAN_MIN, VLAN_MAX + 1), spent, declared)
 
 
 EVERYWHERE = "*"
@@ -96,7 +96,7 @@ def allocate_zones(
     is deterministic. Raises Conflict if all 65535 zones of a host are in use.
     """
     users_by_host = defaultdict[str, list[str]](list)
-    for user, host in _zoned(topology):
+    for user, host in _zone_users(topology):
         users_by_host[host].append(user)
     used = defaultdict[str, set[int]](set)
     for host, zone in taken:
@@ -110,15 +110,15 @@ def allocate_zones(
             for user in users_by_host[host]
             if user in kept
         }
-        zones |= _zones(users_by_host[EVERYWHERE], kept, local_zones.union(*used.values()))
+        zones |= _allocate_host_zones(users_by_host[EVERYWHERE], kept, local_zones.union(*used.values()))
     global_zones = used[EVERYWHERE] | set(zones.values())
     for host in users_by_host.keys() - {EVERYWHERE}:
-        zones |= _zones(users_by_host[host], kept, used[host] | global_zones)
+        zones |= _allocate_host_zones(users_by_host[host], kept, used[host] | global_zones)
     routers = (f"routers/{name}" for name in topology.routers)
     return {user: zones[user] for user in (*topology.endpoints(), *routers) if user in zones}
 
 
-def _zoned(topology: Topology) -> Iterable[tuple[str, str]]:
+def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
     An interface that can migrate needs the same zone on all hosts, so its host is EVERYWHERE. A router with
@@ -135,7 +135,9 @@ def _zoned(topology: Topology) -> Iterable[tuple[str, str]]:
             yield f"routers/{name}", EVERYWHERE
 
 
-def _zones(ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]) -> dict[str, int]:
+def _allocate_host_zones(
+    ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]
+) -> dict[str, int]:
     """Allocate conntrack zones for the interfaces of one host."""
 
     def spent(end: str) -> Conflict:
@@ -146,7 +148,9 @@ def _zones(ends: Sequence[str], kept: Mapping[str, int], used: Collection[int]) 
 
     freed = {zone for zone in kept.values() if zone in ZONES}
     free = chain((zone for zone in ZONES if zone not in freed), sorted(freed))
-    return _numbers(ends, {end: zone for end, zone in kept.items() if zone in ZONES}, used, free, spent)
+    return _allocate_numbers(
+        ends, {end: zone for end, zone in kept.items() if zone in ZONES}, used, free, spent
+    )
 
 
 def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection[int]) -> dict[str, int]:
@@ -163,7 +167,7 @@ def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection
         return Conflict(f"no VNI is left for network '{name}'", "destroy a topology that you no longer use")
 
     declared = {name: network.vni for name, network in topology.networks.items() if network.vni is not None}
-    return _numbers(topology.networks, kept, taken, range(VNI_MIN, VNI_MAX + 1), spent, declared)
+    return _allocate_numbers(topology.networks, kept, taken, range(VNI_MIN, VNI_MAX + 1), spent, declared)
 
 
 def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
@@ -180,17 +184,17 @@ def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, in
             f"set rate limits on at most {len(NUMBERS)} interfaces and uplinks of each topology",
         )
 
-    return _numbers(topology.limited(), kept, (), NUMBERS, spent)
+    return _allocate_numbers(topology.limited(), kept, (), NUMBERS, spent)
 
 
 def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple[int, ...]]:
     """Allocate a sequence number for each ACL rule. Existing rules keep their numbers if possible."""
     if stored is None:
-        return allocate_places(topology.acls, {}, {})
-    return allocate_places(topology.acls, stored.topology.acls, stored.places)
+        return allocate_rule_numbers(topology.acls, {}, {})
+    return allocate_rule_numbers(topology.acls, stored.topology.acls, stored.places)
 
 
-class Claimed(NamedTuple):
+class ResourceClaim(NamedTuple):
     """A resource that a topology reserves on a host, such as a device name.
 
     `host` is a host name that `placement` returns, or EVERYWHERE for all hosts.
@@ -209,7 +213,7 @@ def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
     zones = set()
     for stored in intent.values():
         if stored.topology.name != but:
-            for end, place in _zoned(stored.topology):
+            for end, place in _zone_users(stored.topology):
                 host = place or stored.home
                 zones.add((HOME if host == home else host, stored.zones.get(end, 0)))
     return zones
@@ -217,7 +221,7 @@ def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
 
 def claims(
     topology: Topology, zones: Mapping[str, int] | None = None, vnis: Mapping[str, int] | None = None
-) -> Iterable[Claimed]:
+) -> Iterable[ResourceClaim]:
     """Yield all resources that a topology reserves for its exclusive use.
 
     Resources have names such as 'dev:NAME', 'netns:NAME', 'vif:DOMAIN/MAC', 'zone:N' and 'vni:N'. A remote
@@ -228,38 +232,38 @@ def claims(
     for name, node in topology.nodes.items():
         if isinstance(node, Spanning):
             continue
-        for resource in _devices(name, node):
-            yield Claimed(places.get(name, HOME), resource, f"nodes/{name}")
+        for resource in _node_resources(name, node):
+            yield ResourceClaim(places.get(name, HOME), resource, f"nodes/{name}")
     for place, switch in remote_switches(topology).items():
         for bridge, session in switch.sessions.items():
             # The daemon that manages a remote switch identifies bridges by name, so the name must be unique
             # on the daemon's host.
-            yield Claimed(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
-            yield Claimed(place, f"openflow:{session}", f"nodes/{bridge}")
-    for end, place in _zoned(topology):
+            yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
+            yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
+    for end, place in _zone_users(topology):
         if zones and end in zones:
             entity = end if end.startswith("routers/") else f"interfaces/{end}"
-            yield Claimed(place, f"zone:{zones[end]}", entity)
+            yield ResourceClaim(place, f"zone:{zones[end]}", entity)
     for network, vni in (vnis or {}).items():
-        yield Claimed(EVERYWHERE, f"vni:{vni}", f"networks/{network}")
+        yield ResourceClaim(EVERYWHERE, f"vni:{vni}", f"networks/{network}")
     for network, name in libvirt_names(topology).items():
         for host in topology.hosts or (HOME,):
-            yield Claimed(host, f"libvirt:{name}", f"networks/{network}")
+            yield ResourceClaim(host, f"libvirt:{name}", f"networks/{network}")
     for bridge, kind, port in sorted({(end.bridge, end.kind, end.port) for end in tunnel_ends(topology)}):
-        yield Claimed(places.get(bridge, HOME), f"{kind}:{port}", f"nodes/{bridge}")
+        yield ResourceClaim(places.get(bridge, HOME), f"{kind}:{port}", f"nodes/{bridge}")
 
 
-def underlays(topology: Topology) -> Iterable[Claimed]:
+def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:
     """Yield the underlay device of each host as the resource 'dev:NAME'.
 
     Several topologies may share an underlay device if they use the device only for tunnels.
     """
     for name, host in topology.hosts.items():
         if host.underlay is not None:
-            yield Claimed(name, f"dev:{host.underlay}", f"hosts/{name}")
+            yield ResourceClaim(name, f"dev:{host.underlay}", f"hosts/{name}")
 
 
-def _devices(name: str, node: Node) -> Iterable[str]:
+def _node_resources(name: str, node: Node) -> Iterable[str]:
     if isinstance(node, Uplink):
         yield from (f"dev:{device}" for device in node.interfaces)
     elif isinstance(node, Namespace):

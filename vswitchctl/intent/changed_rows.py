@@ -15,7 +15,7 @@ from itertools import count, takewhile
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.intent.allocation import (
     ZONES,
-    Claimed,
+    ResourceClaim,
     allocate_meters,
     allocate_rules,
     allocate_tags,
@@ -34,13 +34,13 @@ from vswitchctl.intent.rows import (
     entity_part,
     meters_of,
     place_children,
-    place_rules,
+    set_rule_numbers,
     to_part,
     with_child,
     without_child,
     zones_of,
 )
-from vswitchctl.intent.tables import ACL, CLAIM, CLAIMS, TOPOLOGY, Held, Value
+from vswitchctl.intent.tables import ACL, CLAIM, CLAIMS, TOPOLOGY, ChildColumn, Value
 from vswitchctl.model.document.node_change import is_of, links_at
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Stored
@@ -50,7 +50,7 @@ from vswitchctl.topology.change_set import (
     node_change_set,
 )
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
-from vswitchctl.topology.single_node import part_with
+from vswitchctl.topology.single_node import reduce_to_endpoints
 
 COLUMNS = {held.column: held for held in TOPOLOGY.holds}
 NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
@@ -80,7 +80,7 @@ def rebuild_rows(
     if old_rows is not None:
         refuse_unknown_keys(old_rows)
     rows = to_part(topology, sources, tags, home, old_rows, zones, meters, vnis, places)
-    check_texts(rows)
+    check_storable_strings(rows)
     return rows, Stored(topology, 0, tags, sources_of(rows), zones, meters, vnis, home, places=places)
 
 
@@ -128,7 +128,7 @@ def edit_rows(
             names = moved.union(change.entities.get(section, ()))
             rows.parts[section] = _policy_rows(old_rows, section, names, after, sources)
     for name in change.entities.get("nodes", ()):
-        old, new = part_with(before.topology, {name}), part_with(topology, {name})
+        old, new = reduce_to_endpoints(before.topology, {name}), reduce_to_endpoints(topology, {name})
         others = read_claims()
         check_claims(new, before.home, others)
         zones, meters = _allocate_node_numbers(new, before, others)
@@ -139,9 +139,9 @@ def edit_rows(
     return rows, after
 
 
-def _entity_rows(held: Held, name: str, entity: object, sources: Mapping[str, str]) -> Part:
+def _entity_rows(held: ChildColumn, name: str, entity: object, sources: Mapping[str, str]) -> Part:
     rows = entity_part(held.table, name, entity, sources)
-    check_texts(rows)
+    check_storable_strings(rows)
     return rows
 
 
@@ -156,7 +156,7 @@ def _policy_rows(
             continue
         new[name, 0] = _entity_rows(COLUMNS[section], name, entity, sources)
         if COLUMNS[section].table is ACL:
-            place_rules(new[name, 0], after.places.get(name, ()))
+            set_rule_numbers(new[name, 0], after.places.get(name, ()))
     return place_children(new, old)
 
 
@@ -233,7 +233,7 @@ def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: M
     return rows
 
 
-def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> list[Claimed]:
+def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> list[ResourceClaim]:
     """Return the resources that a node and its interfaces reserve."""
     return [
         claim
@@ -242,7 +242,7 @@ def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> lis
     ]
 
 
-def _with_claims(rows: Part, old: Iterable[Claimed], new: Iterable[Claimed]) -> Part:
+def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[ResourceClaim]) -> Part:
     """Return the topology's rows with a node's old resource claims replaced by its new claims.
 
     Raises Conflict if another node already uses one of the resources.
@@ -278,7 +278,7 @@ def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None
     return next((key for key in keys if rows[key].columns["host"] == host), None)
 
 
-def check_texts(part: Part) -> None:
+def check_storable_strings(part: Part) -> None:
     """Raise InvalidTopology if a row contains a character that the database cannot store.
 
     The JSON parser of Open vSwitch rejects NUL, and UTF-8 cannot encode surrogates.
@@ -291,7 +291,7 @@ def check_texts(part: Part) -> None:
         for row in part.walk()
         for column, value in row.columns.items()
         if value and value.__class__ is not int
-        for character in _unstorable(value)
+        for character in _unstorable_characters(value)
     )
     if errors:
         raise InvalidTopology(errors)
@@ -300,9 +300,13 @@ def check_texts(part: Part) -> None:
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
 
 
-def _unstorable(value: Value) -> list[str]:
+def _unstorable_characters(value: Value) -> list[str]:
     if isinstance(value, str):
         return _UNSTORABLE.findall(value)
     if isinstance(value, dict):
         value = [*value, *value.values()]
-    return [character for text in value for character in _unstorable(text)] if isinstance(value, list) else []
+    return (
+        [character for text in value for character in _unstorable_characters(text)]
+        if isinstance(value, list)
+        else []
+    )

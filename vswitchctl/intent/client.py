@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from vswitchctl.drivers.ovsidl import Identity
-from vswitchctl.intent.connection import IntentConnection, IntentIdl, Transacted
+from vswitchctl.intent.connection import IntentConnection, IntentIdl, TransactionCallback
 from vswitchctl.intent.replica import Replica
 from vswitchctl.time_scale import scaled
 
-TIMEOUT_SECONDS = scaled(5.0)
+DATABASE_TIMEOUT = scaled(5.0)
 """The timeout of a database call, including retries. Calls for very large topologies get more time."""
 
 
@@ -29,8 +29,8 @@ class IntentClient:
         on_arrivals: Callable[[], None] | None = None,
         host: str | None = None,
         address: str = "",
-        timeout: float = TIMEOUT_SECONDS,
-        on_transaction: Transacted | None = None,
+        timeout: float = DATABASE_TIMEOUT,
+        on_transaction: TransactionCallback | None = None,
         pki_dir: Path | None = None,
         only_own: bool = False,
     ) -> None:

@@ -65,7 +65,7 @@ RATE = Codec(
 )
 
 
-def unless(default: Any) -> Codec:
+def optional_with_default(default: Any) -> Codec:
     """Return a codec for an optional column that is empty if the value equals `default`.
 
     Rows that were written before the column existed therefore decode to the default.
@@ -94,9 +94,9 @@ DHCP = Codec(
 )
 """This codec stores the DHCP settings that differ from their defaults as JSON."""
 
-UNLESS_FALSE = unless(True)
-UNLESS_TRUE = unless(False)
-LEARNED = unless(LEARN_LIMIT)
+UNLESS_FALSE = optional_with_default(True)
+UNLESS_TRUE = optional_with_default(False)
+LEARNED = optional_with_default(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
 """This codec stores the physical LAN of an uplink.
 
@@ -105,7 +105,7 @@ to SEPARATE.
 """
 
 
-def _ways(value: BothWays | None) -> Any:
+def _encode_directions(value: BothWays | None) -> Any:
     """Encode a limit as '100mbit', or as 'in=10mbit out=20mbit' if the two directions differ.
 
     The value is a string because older versions also store strings in this column.
@@ -119,10 +119,10 @@ def _ways(value: BothWays | None) -> Any:
     ]
 
 
-def _from_ways(column: Any) -> Any:
+def _decode_directions(column: Any) -> Any:
     if not column or "=" not in column[0]:
         return column[0] if column else None
     return dict(re.findall(r"(in|out)=(.+?)(?= out=|$)", column[0]))
 
 
-BOTH_WAYS = Codec(_ways, _from_ways)
+BOTH_WAYS = Codec(_encode_directions, _decode_directions)

@@ -13,7 +13,7 @@ from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.history import GENERATIONS_KEPT
+from vswitchctl.intent.history import MAX_GENERATIONS
 from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import CONFIRMATION
@@ -36,7 +36,7 @@ class ConfirmCommand(IntentCommand):
         waiting = unconfirmed_at(self._replica.tables, self._name, generation)
         require_unconfirmed(waiting, self._name)
         self.result = waiting
-        for operation in settled(waiting, self._name):
+        for operation in end_confirmation_operations(waiting, self._name):
             txn.add_op(operation)
 
 
@@ -81,23 +81,28 @@ def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
         )
 
 
-def awaited(waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int) -> list[Operation]:
+def start_confirmation_operations(
+    waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int
+) -> list[Operation]:
     """Return the operations that require generation `fresh` to be confirmed within `seconds`.
 
     `fresh.back` is the preceding generation. If the confirmation `waiting` is already pending, the operations
     replace it but keep its rollback target, which is the last confirmed generation.
     """
     back = fresh.back if waiting is None else waiting.back
-    if back and fresh.generation - back >= GENERATIONS_KEPT:
+    if back and fresh.generation - back >= MAX_GENERATIONS:
         refuse_unconfirmed(waiting)  # Another generation would push the rollback target out of the history.
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
         "until": int((time.time() + seconds) * 1000),
     }  # fmt: skip
-    return [*settled(waiting, fresh.topology), {"op": "insert", "table": CONFIRMATION, "row": row}]
+    return [
+        *end_confirmation_operations(waiting, fresh.topology),
+        {"op": "insert", "table": CONFIRMATION, "row": row},
+    ]
 
 
-def settled(waiting: Unconfirmed | None, topology: str) -> list[Operation]:
+def end_confirmation_operations(waiting: Unconfirmed | None, topology: str) -> list[Operation]:
     """Return the operations that delete the pending confirmation of a topology.
 
     The operations fail if another client has changed the confirmation in the meantime.

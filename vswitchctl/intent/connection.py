@@ -23,9 +23,9 @@ from vswitchctl.intent.server import DATABASE, schema_path
 from vswitchctl.intent.tables import (
     APPLIED,
     ARRIVAL,
-    ASIDE,
     HOST,
-    SAID_BY_HOSTS,
+    HOST_REPORT_TABLES,
+    NON_INTENT_TABLES,
     STATUS_COLUMNS,
     TOKENS,
     TOPOLOGY,
@@ -41,7 +41,7 @@ LOG = logging.getLogger(__name__)
 MAX_BACKOFF_MS = 2000
 """The maximum delay between attempts to reconnect. The default of the ovs library is 8 seconds."""
 
-PROBE_MS = int(scaled(1000))
+PROBE_INTERVAL_MS = int(scaled(1000))
 """The inactivity probe interval for a database that has several servers.
 
 The client probes a silent server after one interval, and disconnects after a second interval.
@@ -53,7 +53,7 @@ ENTITIES_PER_SECOND = 300
 A transaction usually writes 3,000 entities per second.
 """
 
-Transacted = Callable[[float, bool], None]
+TransactionCallback = Callable[[float, bool], None]
 """A callback that receives the duration of a transaction in seconds and whether it succeeded."""
 
 
@@ -75,7 +75,7 @@ class IntentIdl(ReplicaIdl):
         schema = idlutils.create_schema_helper(json.loads(schema_path().read_text(encoding="utf-8")))
         super().__init__(remote, schema, identity, MAX_BACKOFF_MS)
         if self._session.get_num_of_remotes() > 1:
-            self._session.reconnect.set_probe_interval(PROBE_MS)
+            self._session.reconnect.set_probe_interval(PROBE_INTERVAL_MS)
         self.remote = remote
         self.without_majority = False
         self.touched: dict[Any, set[str] | None] = {}
@@ -101,8 +101,8 @@ class IntentIdl(ReplicaIdl):
         self.tokens_touched |= table == TOKENS
         self.arrivals_touched |= table == ARRIVAL
         if event == idl.ROW_DELETE and table in (APPLIED, HOST):
-            self.report_lost |= getattr(row, SAID_BY_HOSTS[table]) == self.reporting_host
-        if table in ASIDE or (updates is not None and set(updates._data) <= STATUS_COLUMNS):
+            self.report_lost |= getattr(row, HOST_REPORT_TABLES[table]) == self.reporting_host
+        if table in NON_INTENT_TABLES or (updates is not None and set(updates._data) <= STATUS_COLUMNS):
             return
         columns = None if updates is None else set(updates._data)
         before = self.touched.get(row.uuid, columns)
@@ -184,7 +184,7 @@ class IntentConnection(Client):
     ) -> None:
         super().__init__(replica, timeout, "the intent database")
         self.remote = replica.remote
-        self.on_transaction: Transacted = lambda seconds, done: None
+        self.on_transaction: TransactionCallback = lambda seconds, done: None
         self.on_change = on_change
         self.on_arrivals = on_arrivals
         self._topologies: set[Any] = set()
@@ -278,14 +278,14 @@ class IntentConnection(Client):
         else:
             reason = f"the server did not reply within {counted(seconds or self.timeout, 'second')}"
         return Unreachable(
-            _sentences(f"the intent database at {self.remote} is not reachable: {reason}", consequence),
+            _join_sentences(f"the intent database at {self.remote} is not reachable: {reason}", consequence),
             remedy,
         )
 
     def _without_majority(self, consequence: str) -> Unreachable:
         return Unreachable(
             (
-                _sentences(
+                _join_sentences(
                     (
                         f"the intent database at {self.remote} does not accept writes, because it cannot "
                         "reach a majority of its cluster"
@@ -359,6 +359,6 @@ class _WriteIntentCommand(Command):
         self.run_idl = without_collecting(command.run_idl)
 
 
-def _sentences(*sentences: str) -> str:
+def _join_sentences(*sentences: str) -> str:
     """Join the sentences that are not empty."""
     return ". ".join(filter(None, sentences))

@@ -6,20 +6,20 @@ from typing import Any
 
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.confirmations import (
+    end_confirmation_operations,
     require_unconfirmed,
-    settled,
     unconfirmed_at,
 )
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.history import (
-    DESTROYED_KEPT,
+    MAX_DESTROYED_HISTORIES,
     Form,
-    contents,
-    difference,
+    create_patch,
+    describe_contents,
     form_of,
 )
-from vswitchctl.intent.operations import at_revision
-from vswitchctl.intent.past import Step, added, forgotten, next_number
+from vswitchctl.intent.operations import revision_guard
+from vswitchctl.intent.past import Step, add_generation_operations, next_generation, prune_history_operations
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, TOPOLOGY
@@ -73,10 +73,10 @@ class DeleteTopologyCommand(IntentCommand):
             require_unconfirmed(waiting, self._name)
         self._tried = True
         self.result = generation
-        for operation in settled(waiting, self._name):
+        for operation in end_confirmation_operations(waiting, self._name):
             txn.add_op(operation)
         where = [["_uuid", "==", ["uuid", str(part.row)]]]
-        txn.add_op(at_revision(part))
+        txn.add_op(revision_guard(part))
         txn.add_op({"op": "delete", "table": TOPOLOGY.name, "where": where})
         txn.add_op({"op": "delete", "table": APPLIED, "where": [["topology", "==", self._name]]})
         reports = self._replica.tables[APPLIED].rows.values()
@@ -88,12 +88,15 @@ class DeleteTopologyCommand(IntentCommand):
         step = Step(
             self._name,
             generation if stored is not None else 0,
-            next_number(generation, past),
+            next_generation(generation, past),
             "destroy",
-            f"{unconfirmed_prefix(self._unconfirmed)}{contents(form.get('topology', {}))}",
+            f"{unconfirmed_prefix(self._unconfirmed)}{describe_contents(form.get('topology', {}))}",
             self._host,
             self._by,
-            difference(Form(), form),
+            create_patch(Form(), form),
         )
-        for operation in (*added(step, past), *forgotten(self._replica.tables, DESTROYED_KEPT - 1)):
+        for operation in (
+            *add_generation_operations(step, past),
+            *prune_history_operations(self._replica.tables, MAX_DESTROYED_HISTORIES - 1),
+        ):
             txn.add_op(operation)

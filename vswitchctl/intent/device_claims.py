@@ -42,30 +42,31 @@ def check_claims(topology: Topology, home: str, others: Claims) -> None:
         if (host, resource) in own_claims:
             raise Conflict(
                 (
-                    f"topology '{topology.name}' uses {_spoken(resource)} twice: for "
+                    f"topology '{topology.name}' uses {_describe_resource(resource)} twice: for "
                     f"{own_claims[host, resource]} and for {entity}"
                 ),
-                _another(resource, entity),
+                _conflict_remedy(resource, entity),
             )
         own_claims[host, resource] = entity
         other_claim = others.get((host, resource))
         if other_claim is not None:
             raise Conflict(
                 (
-                    f"topology '{other_claim.columns['topology']}' already uses {_spoken(resource)} on host "
+                    f"topology '{other_claim.columns['topology']}' already "
+                    f"uses {_describe_resource(resource)} on host "
                     f"'{host}' for its object {other_claim.columns['entity']}. Topology '{topology.name}' "
                     f"cannot use the same resource for its object {entity}"
                 ),
                 ", or ".join(
                     (
-                        _another(resource, entity),
+                        _conflict_remedy(resource, entity),
                         f"destroy topology '{other_claim.columns['topology']}' first",
                     )
                 ),
             )
 
 
-def _spoken(what: str) -> str:
+def _describe_resource(what: str) -> str:
     kind, _, name = what.partition(":")
     if kind in UDP_PORTS:
         return f"UDP port {name} for {kind} tunnels"
@@ -76,7 +77,7 @@ def _spoken(what: str) -> str:
     return f"network namespace '{name}'" if kind == "netns" else f"device '{name}'"
 
 
-def _another(what: str, entity: str) -> str:
+def _conflict_remedy(what: str, entity: str) -> str:
     """Return advice on how the user can resolve a conflict over a resource."""
     if what.partition(":")[0] in UDP_PORTS:
         return (

@@ -20,25 +20,25 @@ from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
 
-IDLE_SECONDS = 300.0
+IDLE_TIMEOUT = 300.0
 """The full replica is closed after this many seconds without a call."""
 
-LOAD_SECONDS = scaled(120.0)
+LOAD_TIMEOUT = scaled(120.0)
 """The seconds to wait for the full replica to load. The topologies of a thousand hosts take a minute."""
 
 
-READS = frozenset({"read", "migrations"})
+READ_METHODS = frozenset({"read", "migrations"})
 """The methods in this set fall back to this host's partial replica if the full replica cannot be loaded."""
 
-WRITES = frozenset({"write", "write_entities"})
+WRITE_METHODS = frozenset({"write", "write_entities"})
 """The methods in this set return only after the written topology has reached this host's own replica."""
 
 
-class WholeIntent:
+class FullReplica:
     """A thread-safe proxy for `IntentDatabase` that loads the topologies of all hosts on demand."""
 
     def __init__(
-        self, own: IntentDatabase, connect: Callable[[], IntentDatabase], idle: float = IDLE_SECONDS
+        self, own: IntentDatabase, connect: Callable[[], IntentDatabase], idle: float = IDLE_TIMEOUT
     ) -> None:
         """Create the proxy without loading the full replica.
 
@@ -49,9 +49,9 @@ class WholeIntent:
         self._connect = connect
         self._idle = idle
         self._lock = threading.Lock()
-        self._there: IntentDatabase | None = None
+        self._full_replica: IntentDatabase | None = None
         self._users = 0
-        self._used = 0.0
+        self._last_used = 0.0
         self._closed = False
         self._timer: threading.Timer | None = None
 
@@ -62,18 +62,18 @@ class WholeIntent:
     @property
     def open(self) -> bool:
         """Return whether the full replica is currently open."""
-        return self._there is not None
+        return self._full_replica is not None
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         """Forward all other methods of `IntentDatabase` to the full replica."""
         if name.startswith("_"):
             raise AttributeError(name)
-        replica = self._known if name in READS else self._all
+        replica = self._known if name in READ_METHODS else self._use_full_replica
 
         def call(*given: object, **named: object) -> Any:
             with replica() as database:
                 result = getattr(database, name)(*given, **named)
-            return self._seen(result) if name in WRITES else result
+            return self._seen(result) if name in WRITE_METHODS else result
 
         return call
 
@@ -90,7 +90,7 @@ class WholeIntent:
         return self._own.unconfirmed()
 
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
-        with self._all() as database:
+        with self._use_full_replica() as database:
             before = database.read().get(name)
             database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
         generation = before.generation if before is not None else 0
@@ -111,7 +111,7 @@ class WholeIntent:
         """Close the full replica. Later calls raise Unreachable."""
         with self._lock:
             self._closed = True
-            database, self._there = self._there, None
+            database, self._full_replica = self._full_replica, None
             if self._timer is not None:
                 self._timer.cancel()
         if database is not None:
@@ -120,30 +120,30 @@ class WholeIntent:
     @contextmanager
     def _known(self) -> Iterator[IntentDatabase]:
         """Provide the full replica, or this host's partial replica if the full replica cannot be loaded."""
-        with self._all() as database:
+        with self._use_full_replica() as database:
             yield self._own if self._own.cut_off and not database.loaded else database
 
     @contextmanager
-    def _all(self) -> Iterator[IntentDatabase]:
+    def _use_full_replica(self) -> Iterator[IntentDatabase]:
         with self._lock:
             if self._closed:
                 raise Unreachable(
                     "the intent database is not reachable, because this daemon is shutting down",
                     "try again later",
                 )
-            if self._there is None:
-                self._there = self._connect()
+            if self._full_replica is None:
+                self._full_replica = self._connect()
                 self._expire_in(self._idle)
-            database = self._there
+            database = self._full_replica
             self._users += 1
         try:
             if not self._own.cut_off:
-                database.wait_loaded(LOAD_SECONDS)
+                database.wait_loaded(LOAD_TIMEOUT)
             yield database
         finally:
             with self._lock:
                 self._users -= 1
-                self._used = time.monotonic()
+                self._last_used = time.monotonic()
 
     def _expire_in(self, seconds: float) -> None:
         self._timer = threading.Timer(seconds, self._expire)
@@ -152,17 +152,17 @@ class WholeIntent:
 
     def _expire(self) -> None:
         with self._lock:
-            remaining = self._idle if self._users else self._used + self._idle - time.monotonic()
-            if self._closed or self._there is None:
+            remaining = self._idle if self._users else self._last_used + self._idle - time.monotonic()
+            if self._closed or self._full_replica is None:
                 return
             if remaining > 0:
                 self._expire_in(remaining)
                 return
-            database, self._there = self._there, None
+            database, self._full_replica = self._full_replica, None
         database.close()
 
 
-Database = IntentDatabase | WholeIntent
+Database = IntentDatabase | FullReplica
 """A database client that can access every topology.
 
 A host that does not share its database needs no second replica, and uses `IntentDatabase` directly.

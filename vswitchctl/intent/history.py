@@ -41,7 +41,7 @@ The key 'merge' contains an RFC 7396 patch. The optional key 'order' maps a path
 the ordered names at that path.
 """
 
-GENERATIONS_KEPT: Final = 50
+MAX_GENERATIONS: Final = 50
 """The maximum number of generations in the history of one topology.
 
 This limit covers some weeks of manual changes or some hours of automated changes. Moving every line of a file
@@ -49,7 +49,7 @@ with 10,000 endpoints produces a patch of about 200 kB. A topology's history the
 MB of a daemon's memory.
 """
 
-DESTROYED_KEPT: Final = 20
+MAX_DESTROYED_HISTORIES: Final = 20
 """Only this many of the most recently destroyed topologies keep their history.
 
 Each such history stores a complete topology document.
@@ -151,24 +151,24 @@ def _with_lan(node: Form) -> Form:
     return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
 
 
-def difference(source: Form, target: Form) -> Patch:
+def create_patch(source: Form, target: Form) -> Patch:
     """Return the patch that turns `source` into `target`."""
     order: dict[str, list[str]] = {}
-    return _patch(_difference(source, target, (), order), order)
+    return _patch(_create_merge_patch(source, target, (), order), order)
 
 
 def _patch(merge: Form, order: Mapping[str, list[str]]) -> Patch:
     return {"merge": merge, "order": dict(order)} if order else {"merge": merge}
 
 
-def _difference(
+def _create_merge_patch(
     source: Mapping[str, Any], target: Mapping[str, Any], path: tuple[str, ...], order: dict[str, list[str]]
 ) -> Form:
     merge: Form = {key: None for key in source if key not in target}
     for key, value in target.items():
         old_value = source.get(key)
         if isinstance(value, dict) and isinstance(old_value, dict):
-            nested_patch = _difference(old_value, value, (*path, key), order)
+            nested_patch = _create_merge_patch(old_value, value, (*path, key), order)
             if nested_patch:
                 merge[key] = nested_patch
         elif key not in source or value != old_value:
@@ -191,9 +191,9 @@ def _has_order(path: tuple[str, ...]) -> bool:
     return False
 
 
-def patched(source: Form, patch: Patch) -> Form:
+def apply_patch(source: Form, patch: Patch) -> Form:
     """Return the result of applying a patch to `source`, without modifying `source`."""
-    target: Form = _merged(source, patch["merge"])
+    target: Form = _apply_merge_patch(source, patch["merge"])
     for path, names in patch.get("order", {}).items():
         *parent_keys, last = path.split("/")
         parent = target
@@ -203,7 +203,7 @@ def patched(source: Form, patch: Patch) -> Form:
     return target
 
 
-def _merged(target: Any, patch: Any) -> Any:
+def _apply_merge_patch(target: Any, patch: Any) -> Any:
     """Apply a JSON merge patch to a copy of `target`, as specified in RFC 7396 section 2."""
     if not isinstance(patch, dict):
         return patch
@@ -212,7 +212,7 @@ def _merged(target: Any, patch: Any) -> Any:
         if value is None:
             result.pop(key, None)
         else:
-            result[key] = _merged(result.get(key), value)
+            result[key] = _apply_merge_patch(result.get(key), value)
     return result
 
 
@@ -221,13 +221,13 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
 
     `old` and `new` must come from a call of `forms_of` with the same argument `ordered`.
     """
-    patch = difference(new, old)
+    patch = create_patch(new, old)
     incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
     order = {path: names for path, names in patch.get("order", {}).items() if path not in incomplete}
     return _patch(patch["merge"], order)
 
 
-def undo_of_move(former: Patch, change: ChangeSet, before: Stored) -> Patch:
+def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> Patch:
     """Adapt an undo patch to a change that only moves entities to other lines or files.
 
     `former` is the patch that restores the previous generation from the stored topology `before`.
@@ -239,13 +239,13 @@ def undo_of_move(former: Patch, change: ChangeSet, before: Stored) -> Patch:
     return {**former, "merge": {**former["merge"], "sources": sources | former["merge"].get("sources", {})}}
 
 
-def packed(patch: Patch) -> str:
+def encode_patch(patch: Patch) -> str:
     """Encode a patch for storage in OVSDB as compressed JSON in base64."""
     text = json.dumps(patch, ensure_ascii=False, separators=(",", ":"))
     return base64.b64encode(zlib.compress(text.encode())).decode()
 
 
-def unpacked(text: str) -> Patch:
+def decode_patch(text: str) -> Patch:
     patch: Patch = json.loads(zlib.decompress(base64.b64decode(text)))
     return patch
 
@@ -257,9 +257,11 @@ def summary(before: Form, after: Form) -> str:
     """
     old, new = before.get("topology", {}), after.get("topology", {})
     if not old or not new:
-        return contents(old or new)
+        return describe_contents(old or new)
     descriptions = [
-        text for section in NOUNS for text in _changes(section, old.get(section, {}), new.get(section, {}))
+        text
+        for section in NOUNS
+        for text in _describe_section_changes(section, old.get(section, {}), new.get(section, {}))
     ]
     descriptions += [
         f"{name} changed" for name in ("description", "expect") if old.get(name) != new.get(name)
@@ -271,19 +273,21 @@ def summary(before: Form, after: Form) -> str:
     )
 
 
-def contents(topology: Mapping[str, Any]) -> str:
+def describe_contents(topology: Mapping[str, Any]) -> str:
     """Describe the size of a topology in one line, such as '2 networks, 5 nodes, 4 links'."""
     counts = ((section, len(topology.get(section, ()))) for section in ("networks", "nodes", "links"))
     return ", ".join(counted(count, NOUNS[section]) for section, count in counts)
 
 
-def _changes(section: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    yield from _said(section, (name for name in new if name not in old), "added")
-    yield from _said(section, (name for name in old if name not in new), "removed")
-    yield from _said(section, (name for name in new if name in old and new[name] != old[name]), "changed")
+def _describe_section_changes(section: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
+    yield from _describe_action(section, (name for name in new if name not in old), "added")
+    yield from _describe_action(section, (name for name in old if name not in new), "removed")
+    yield from _describe_action(
+        section, (name for name in new if name in old and new[name] != old[name]), "changed"
+    )
 
 
-def _said(section: str, names: Iterable[str], what: str) -> Iterator[str]:
+def _describe_action(section: str, names: Iterable[str], what: str) -> Iterator[str]:
     changed_names = list(names)
     if len(changed_names) == 1:
         name = changed_names[0].partition(" ")[0]

@@ -106,12 +106,12 @@ class Claims:
         self.holders: dict[str, str] = {}
         self.by_domain = defaultdict[str, list[Member]](list)
         for row in rows:
-            if reason := _invalid(row) or _impersonation(row, local_nics or {}):
+            if reason := _validation_error(row) or _impersonation_error(row, local_nics or {}):
                 self._refuse(row, reason)
             else:
                 self.by_domain[row.domain].append(row)
         for domain, domain_rows in self.by_domain.items():
-            self.holders[domain] = self._holder(domain_rows)
+            self.holders[domain] = self._find_holder(domain_rows)
             self._rank_hosts(domain_rows, self.holders[domain])
         self._rank_conflicts()
         self.rows = sorted(self._penalties, key=lambda row: (self._penalties[row], row.since, row))
@@ -129,7 +129,7 @@ class Claims:
             if row not in self._ignored
         )
 
-    def _holder(self, rows: Sequence[Member]) -> str:
+    def _find_holder(self, rows: Sequence[Member]) -> str:
         since = earliest_since([row for row in rows if self._takes_part(row.host)] or rows)
         topology, domain = rows[0].topology, rows[0].domain
         chain = self._notes.chain(domain)
@@ -229,7 +229,7 @@ def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
     return {(domain.lower(), row.mac): row for row in rows for domain in (row.domain, row.name)}
 
 
-def _impersonation(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
+def _impersonation_error(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
     """Return the reason to refuse another host's row that names a local NIC, or '' to accept the row.
 
     The row is refused if it names the NIC in another topology, or spells the domain differently.
@@ -244,7 +244,7 @@ def _impersonation(row: Member, local_nics: Mapping[tuple[str, str], Member]) ->
 
 
 @lru_cache(maxsize=65536)
-def _invalid(row: Member) -> str:
+def _validation_error(row: Member) -> str:
     """Return why a row is invalid, or '' if it is valid. A daemon never writes an invalid row."""
     addresses = tuple(row.ip.split())
     try:

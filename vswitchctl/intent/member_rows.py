@@ -29,8 +29,8 @@ from vswitchctl.intent.member_notes import (
     dispute_note,
     read_notes,
 )
-from vswitchctl.intent.operations import Operation, at_revision
-from vswitchctl.intent.own_rows import members
+from vswitchctl.intent.operations import Operation, revision_guard
+from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.meter import NUMBERS
@@ -45,7 +45,7 @@ LOG = logging.getLogger(__name__)
 Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
 
-MOVES = 1 << 16
+SINCE_STRIDE = 1 << 16
 """The gap between the sequence numbers (`Member.since`) of two NICs that join one after the other.
 
 The gap leaves room for migrations, because each migration increases a NIC's number by 1.
@@ -55,13 +55,13 @@ MAX_SINCE = 1 << 62
 """Sequence numbers from other hosts are capped at this value, because a host can write any 64-bit integer."""
 
 
-def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
+def guard_unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
     """Yield an operation that fails the transaction if the Member rows of a topology have changed.
 
     The operation detects a NIC that joined or left, and a NIC whose address or VM name changed.
     """
     columns = ["mac", "ip", "name", "exact_name"]
-    rows = [{name: getattr(row, name) for name in columns} for row in members(tables).get(topology, ())]
+    rows = [{name: getattr(row, name) for name in columns} for row in read_members(tables).get(topology, ())]
     yield {
         "op": "wait", "table": MEMBER, "timeout": 0,
         "where": [["topology", "==", topology], ["network", "!=", ""]],
@@ -71,7 +71,7 @@ def unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
 
 def member_addresses(tables: Any, topology: str) -> Taken:
     """Return the IP addresses of the NICs that joined a topology's networks through libvirt."""
-    return addresses(members(tables).get(topology, ()))
+    return addresses(read_members(tables).get(topology, ()))
 
 
 class MembersCommand(IntentCommand):
@@ -122,9 +122,9 @@ class MembersCommand(IntentCommand):
         # `wait` operations that detect concurrent writes.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
-            for guard in [at_revision(part)] if part is not None else []:
+            for guard in [revision_guard(part)] if part is not None else []:
                 txn.add_op(guard)
-            for guard in unchanged_members(self._replica.tables, topology):
+            for guard in guard_unchanged_members(self._replica.tables, topology):
                 txn.add_op(guard)
         for member in outdated:
             where = [[column, "==", getattr(member, column)] for column in ("host", "domain", "mac")]
@@ -149,7 +149,7 @@ class MembersCommand(IntentCommand):
     def _own(self) -> Mapping[Key, Member]:
         rows = (
             member
-            for topology_members in members(self._replica.tables).values()
+            for topology_members in read_members(self._replica.tables).values()
             for member in topology_members
         )
         return {(member.domain, member.mac): member for member in rows if member.host == self._host}
@@ -163,18 +163,20 @@ class MembersCommand(IntentCommand):
         }
 
     def _desired(self, notes: Mapping[str, Notes]) -> Mapping[Key, Member]:
-        reported, intent = members(self._replica.tables), self._replica.documents()
+        reported, intent = read_members(self._replica.tables), self._replica.documents()
         used_zones = _used_zones(intent, reported) if self._nics else set[int]()
         desired_rows: dict[Key, Member] = {}
         for topology, group in groupby(self._nics, key=attrgetter("topology")):
             if topology in intent:
                 nics, own_notes = tuple(group), notes.get(topology, NO_NOTES)
                 claims = self._claims(intent[topology], reported.get(topology, ()), own_notes)
-                rows = _Rows(self._host, intent[topology], claims.rows, self._known, nics, used_zones)
+                rows = _MemberRowBuilder(
+                    self._host, intent[topology], claims.rows, self._known, nics, used_zones
+                )
                 rows.avoid(lock for lock in own_notes.locks.values() if lock.host != self._host)
                 for nic in nics:
                     row, key = rows.row(nic), (nic.domain, nic.mac)
-                    desired_rows[key] = _taking_over(row, claims, own_notes) if key in self._lost else row
+                    desired_rows[key] = _takeover_row(row, claims, own_notes) if key in self._lost else row
         return desired_rows
 
     def _claims(self, stored: Stored, rows: Sequence[Member], notes: Notes) -> Claims:
@@ -185,7 +187,7 @@ class MembersCommand(IntentCommand):
 
         A topology with a single host needs no such records.
         """
-        reported, wanted = members(self._replica.tables), set[Note]()
+        reported, wanted = read_members(self._replica.tables), set[Note]()
         for name, stored in self._replica.intent().items():
             rows = [row for row in reported.get(name, ()) if row.host != self._host]
             rows += [row for row in desired.values() if row.topology == name]
@@ -226,7 +228,7 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
                 )
 
 
-def _taking_over(row: Member, claims: Claims, notes: Notes) -> Member:
+def _takeover_row(row: Member, claims: Claims, notes: Notes) -> Member:
     """Return the row with a sequence number (`since`) low enough to take the VM over from its failed host."""
     holder = claims.holders.get(row.domain, row.host)
     if holder == row.host:
@@ -246,7 +248,7 @@ def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> s
     }
 
 
-def _zones(topology: str) -> Iterator[int]:
+def _candidate_zones(topology: str) -> Iterator[int]:
     """Yield all conntrack zones, starting at a zone that is derived from the topology's name.
 
     Different starting points make collisions unlikely, although a host cannot see the zones of topologies on
@@ -259,7 +261,7 @@ def _zones(topology: str) -> Iterator[int]:
     yield from range(LAST_ZONE, start, -1)
 
 
-class _Rows:
+class _MemberRowBuilder:
     """Builds this host's Member rows for one topology, with unique addresses and numbers for each NIC."""
 
     def __init__(
@@ -290,7 +292,7 @@ class _Rows:
         self._name_ranks = NameRanks(host, reported, known, nics)
         self._zones = zones
         self._meters = {*stored.meters.values(), *(member.meter for member in self._reported)}
-        self._last = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
+        self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
         self._networks: dict[str, NetworkAddresses] = {}
         self._locked_addresses = defaultdict[str, list[str]](list)
 
@@ -317,9 +319,9 @@ class _Rows:
             if own_row is None:
                 since = min(max(row.since for row in former_rows), MAX_SINCE) + 1
         else:
-            zone = next(number for number in _zones(nic.topology) if number not in self._zones)
+            zone = next(number for number in _candidate_zones(nic.topology) if number not in self._zones)
             meter = next(number for number in reversed(NUMBERS) if number not in self._meters)
-            self._last = since = (self._last // MOVES + 1) * MOVES
+            self._last_since = since = (self._last_since // SINCE_STRIDE + 1) * SINCE_STRIDE
             self._zones.add(zone)
             self._meters.add(meter)
         identity = nic._replace(problem=nic.problem or problem)._asdict()

@@ -17,7 +17,7 @@ from uuid import UUID
 
 from vswitchctl.errors import InternalError
 from vswitchctl.intent.rows import Part
-from vswitchctl.intent.tables import UNSCOPED, Value
+from vswitchctl.intent.tables import UNSCOPED_TABLES, Value
 
 Operation = dict[str, Any]
 
@@ -30,18 +30,18 @@ def operations(desired: Part, stored: Part | None) -> list[Operation]:
     transaction: list[Operation] = []
     scope = desired.columns["name"]
     if stored is None:
-        _insert(desired, transaction, scope, _uuids())
+        _insert_rows(desired, transaction, scope, _random_uuids())
         return transaction
-    transaction.append(at_revision(stored))
-    _change(desired, stored, transaction, scope, _uuids())
+    transaction.append(revision_guard(stored))
+    _update_rows(desired, stored, transaction, scope, _random_uuids())
     return transaction
 
 
-def at_revision(stored: Part) -> Operation:
+def revision_guard(stored: Part) -> Operation:
     """Return an operation that fails the transaction if another client has changed the topology."""
     revision = {"revision": stored.columns["revision"]}
     return {
-        **_on(stored, "wait"),
+        **_row_operation(stored, "wait"),
         "timeout": 0,
         "until": "==",
         "columns": list(revision),
@@ -49,7 +49,7 @@ def at_revision(stored: Part) -> Operation:
     }
 
 
-def _uuids() -> Iterator[UUID]:
+def _random_uuids() -> Iterator[UUID]:
     """Yield random UUIDs, using one system call for 256 UUIDs. `uuid4()` needs a call for each UUID."""
     while True:
         random_bytes = os.urandom(4096)
@@ -57,7 +57,7 @@ def _uuids() -> Iterator[UUID]:
             yield UUID(bytes=random_bytes[offset : offset + 16], version=4)
 
 
-def _insert(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
+def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
     """Append the operations that insert a row and its children to `made`, and return a row reference.
 
     The children are inserted first, and columns with default values are omitted. The client chooses the row's
@@ -65,11 +65,11 @@ def _insert(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
     """
     # Optional numbers and booleans are wrapped in lists. A bare 0 or False is therefore always the column's
     # default and can be omitted.
-    row = {column: _wire(value) for column, value in part.columns.items() if value}
+    row = {column: _encode_value(value) for column, value in part.columns.items() if value}
     for column, parts in part.parts.items():
         if parts:
-            row[column] = ["set", [_insert(child, made, scope, uuids) for child in parts.values()]]
-    if part.table not in UNSCOPED:
+            row[column] = ["set", [_insert_rows(child, made, scope, uuids) for child in parts.values()]]
+    if part.table not in UNSCOPED_TABLES:
         row["scope"] = scope
     uuid = next(uuids)
     if part.row is None:
@@ -79,18 +79,22 @@ def _insert(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
     return ["uuid", reference]
 
 
-def _change(desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> None:
+def _update_rows(
+    desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
+) -> None:
     """Append the operations that update a row and its children to `made`.
 
     Removed children need no delete operation, because ovsdb-server deletes unreferenced rows.
     """
     changed = {
-        column: _wire(value) for column, value in desired.columns.items() if value != stored.columns[column]
+        column: _encode_value(value)
+        for column, value in desired.columns.items()
+        if value != stored.columns[column]
     }
     if changed:
-        if desired.table not in UNSCOPED:
+        if desired.table not in UNSCOPED_TABLES:
             changed["scope"] = scope
-        made.append({**_on(stored, "update"), "row": changed})
+        made.append({**_row_operation(stored, "update"), "row": changed})
     mutations: list[list[Any]] = []
     for column, parts in desired.parts.items():
         stored_children = stored.parts[column]
@@ -98,30 +102,32 @@ def _change(desired: Part, stored: Part, made: list[Operation], scope: str, uuid
             continue
         for key in parts.keys() & stored_children.keys():
             if parts[key] is not stored_children[key] and parts[key] != stored_children[key]:
-                _change(parts[key], stored_children[key], made, scope, uuids)
+                _update_rows(parts[key], stored_children[key], made, scope, uuids)
         added = [
-            _insert(part, made, scope, uuids) for key, part in parts.items() if key not in stored_children
+            _insert_rows(part, made, scope, uuids)
+            for key, part in parts.items()
+            if key not in stored_children
         ]
         removed = [["uuid", str(part.row)] for key, part in stored_children.items() if key not in parts]
         mutations += [[column, "insert", ["set", added]]] if added else []
         mutations += [[column, "delete", ["set", removed]]] if removed else []
     if mutations:
-        made.append({**_on(stored, "mutate"), "mutations": mutations})
+        made.append({**_row_operation(stored, "mutate"), "mutations": mutations})
 
 
-def _on(stored: Part, operation: str) -> Operation:
+def _row_operation(stored: Part, operation: str) -> Operation:
     where = [["_uuid", "==", ["uuid", str(stored.row)]]]
     return {"op": operation, "table": stored.table.name, "where": where}
 
 
-def _wire(value: Value) -> Any:
+def _encode_value(value: Value) -> Any:
     """Encode a column value in the <value> notation of RFC 7047 section 5.1."""
     if isinstance(value, dict):
         return ["map", [list(pair) for pair in value.items()]]
     return ["set", value] if isinstance(value, list) else value
 
 
-def assign(row: Any, columns: Mapping[str, Value]) -> None:
+def set_columns(row: Any, columns: Mapping[str, Value]) -> None:
     """Set the columns of an ovs Row object.
 
     Raises InternalError for a value of the wrong type, because the ovs library only logs that error.

@@ -12,35 +12,35 @@ from typing import Any, NamedTuple
 from vswitchctl.intent.tables import ARRIVAL, FAILED_TUNNEL, MEMBER, MOVE
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.migrated_vms import Arrival, Move
-from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 
 
-class Handed(NamedTuple):
+class LocalHandovers(NamedTuple):
     """The VMs that this host has handed over to other hosts, including handovers not yet in the database."""
 
     host: str
     moves: frozenset[Move]
 
 
-def moves(tables: Any, own: Handed | None = None) -> Mapping[str, tuple[Move, ...]]:
+def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[Move, ...]]:
     """Return the VM handovers that hosts have reported for live migrations, by topology name.
 
     If `own` is given, its handovers replace the stored rows of `own.host`.
     """
     by_topology = defaultdict[str, list[Move]](list)
-    stored = map(_move, tables[MOVE].rows.values())
+    stored = map(_decode_move, tables[MOVE].rows.values())
     for move in stored if own is None else (*own.moves, *(row for row in stored if row.host != own.host)):
         by_topology[move.topology].append(move)
     return {topology: tuple(sorted(rows)) for topology, rows in by_topology.items()}
 
 
-def arrivals(tables: Any) -> tuple[Arrival, ...]:
+def read_arrivals(tables: Any) -> tuple[Arrival, ...]:
     """Return the migrating VMs that have a port on their destination host but are not handed over yet."""
     rows = tables[ARRIVAL].rows.values()
     return tuple(sorted(Arrival(*(getattr(row, column) for column in Arrival._fields)) for row in rows))
 
 
-def members(tables: Any) -> Mapping[str, tuple[Member, ...]]:
+def read_members(tables: Any) -> Mapping[str, tuple[Member, ...]]:
     """Return the NICs on all hosts that joined a network through libvirt, by topology name."""
     by_topology = defaultdict[str, list[Member]](list)
     for row in tables[MEMBER].rows.values():
@@ -54,14 +54,14 @@ def handover(tables: Any, move: Move) -> str:
 
     All hosts use this UUID to identify the handover.
     """
-    return next((str(uuid) for uuid, row in tables[MOVE].rows.items() if _move(row) == move), "")
+    return next((str(uuid) for uuid, row in tables[MOVE].rows.items() if _decode_move(row) == move), "")
 
 
-def _move(row: Any) -> Move:
+def _decode_move(row: Any) -> Move:
     return Move(*(getattr(row, column) for column in Move._fields))
 
 
-def failed(tables: Any) -> Mapping[str, Failed]:
+def read_failed_tunnels(tables: Any) -> Mapping[str, FailedLinks]:
     """Return the pairs of bridges whose tunnel either side has reported as failed, by topology name."""
     by_topology = defaultdict[str, set[tuple[str, str]]](set)
     for row in tables[FAILED_TUNNEL].rows.values():

@@ -8,17 +8,17 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from vswitchctl.intent.history import GENERATIONS_KEPT, Form, Patch, packed, patched, unpacked
+from vswitchctl.intent.history import MAX_GENERATIONS, Form, Patch, apply_patch, decode_patch, encode_patch
 from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
 
-UNKNOWN = "no details are available, because an older version of vswitchctl stored this generation"
+UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
 """The history shows this summary for a generation that an older version of vswitchctl wrote."""
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
+class StoredHistory:
     """The stored history of a topology.
 
     `latest` is the number of the last generation. `destroyed` is the Unix time in milliseconds at which the
@@ -40,40 +40,40 @@ class Past:
 
     def views(self) -> tuple[Generation, ...]:
         return tuple(
-            Generation(number, _when(row.time), row.kind, row.summary, row.host, row.by)
+            Generation(number, _to_datetime(row.time), row.kind, row.summary, row.host, row.by)
             for number, row in self.rows.items()
         )
 
     def back(self, number: int) -> Patch:
         """Return the patch that restores generation `number` from the generation after it."""
-        return unpacked(self.rows[number].back)
+        return decode_patch(self.rows[number].back)
 
     def form(self, now: Form, number: int) -> Form:
         """Reconstruct the topology document of generation `number` from the latest document, `now`."""
         for generation in range(self.latest - 1, number - 1, -1):
-            now = patched(now, self.back(generation))
+            now = apply_patch(now, self.back(generation))
         return now
 
 
-def past_of(tables: Any, topology: str) -> Past | None:
+def read_history(tables: Any, topology: str) -> StoredHistory | None:
     """Return the history of a topology, or None. The caller must hold the replica's lock."""
     row = next((row for row in tables[HISTORY].rows.values() if row.topology == topology), None)
-    return None if row is None else _past(row)
+    return None if row is None else _decode_history(row)
 
 
-def all_past(tables: Any) -> dict[str, Past]:
+def read_histories(tables: Any) -> dict[str, StoredHistory]:
     """Return all histories by topology name. The caller must hold the replica's lock."""
-    return {row.topology: _past(row) for row in tables[HISTORY].rows.values()}
+    return {row.topology: _decode_history(row) for row in tables[HISTORY].rows.values()}
 
 
-def _past(row: Any) -> Past:
+def _decode_history(row: Any) -> StoredHistory:
     rows = sorted(
         ((generation.number, generation) for generation in row.generations), key=lambda pair: pair[0]
     )
-    return Past(row, row.latest, row.destroyed, dict(rows))
+    return StoredHistory(row, row.latest, row.destroyed, dict(rows))
 
 
-def _when(milliseconds: int) -> datetime | None:
+def _to_datetime(milliseconds: int) -> datetime | None:
     return datetime.fromtimestamp(milliseconds / 1000, UTC) if milliseconds else None
 
 
@@ -95,45 +95,49 @@ class Step:
     back: Patch
 
 
-def next_number(generation: int, past: Past | None) -> int:
+def next_generation(generation: int, past: StoredHistory | None) -> int:
     """Return the next generation number. Numbering continues after a destroy, so numbers are never reused."""
     return max(generation, past.latest if past is not None else 0) + 1
 
 
-def added(step: Step, past: Past | None) -> list[Operation]:
+def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Operation]:
     """Return the operations that add a generation to the history. A concurrent write makes them fail."""
     now = time.time_ns() // 1_000_000
     new_generation = _insert("next", step.number, now, step.kind, step.summary, step.host, "", step.by)
     is_continuous = past is not None and past.fits(step.before)
     inserts = [new_generation]
     if not is_continuous and step.before:
-        inserts.append(_insert("former", step.before, 0, "apply", UNKNOWN, "", packed(step.back)))
+        inserts.append(
+            _insert("former", step.before, 0, "apply", UNKNOWN_SUMMARY, "", encode_patch(step.back))
+        )
     refs = [["named-uuid", operation["uuid-name"]] for operation in inserts]
     columns = {"latest": step.number, "destroyed": now if step.kind == "destroy" else 0}
     if past is None:
         row = {"topology": step.topology, **columns, "generations": ["set", refs]}
         return [*inserts, {"op": "insert", "table": HISTORY, "row": row}]
-    guard = [_on(past.row, HISTORY, "wait", **_latest(past))]
+    guard = [_row_operation(past.row, HISTORY, "wait", **_unchanged_condition(past))]
     if not is_continuous:
         return [
             *guard,
             *inserts,
-            _on(past.row, HISTORY, "update", row={**columns, "generations": ["set", refs]}),
+            _row_operation(past.row, HISTORY, "update", row={**columns, "generations": ["set", refs]}),
         ]
     mutations = [["generations", "insert", ["set", refs]]]
-    expired = list(past.rows)[: max(0, len(past.rows) + 1 - GENERATIONS_KEPT)]
+    expired = list(past.rows)[: max(0, len(past.rows) + 1 - MAX_GENERATIONS)]
     if expired:
         mutations.append(["generations", "delete", ["set", [_uuid(past.rows[number]) for number in expired]]])
     return [
         *guard,
         *inserts,
-        _on(past.rows[step.before or past.latest], GENERATION, "update", row={"back": packed(step.back)}),
-        _on(past.row, HISTORY, "update", row=columns),
-        _on(past.row, HISTORY, "mutate", mutations=mutations),
+        _row_operation(
+            past.rows[step.before or past.latest], GENERATION, "update", row={"back": encode_patch(step.back)}
+        ),
+        _row_operation(past.row, HISTORY, "update", row=columns),
+        _row_operation(past.row, HISTORY, "mutate", mutations=mutations),
     ]
 
 
-def moved(past: Past, back: Patch) -> list[Operation]:
+def replace_patch_operations(past: StoredHistory, back: Patch) -> list[Operation]:
     """Return the operations that replace the patch which restores the previous generation.
 
     The patch must be replaced if the current document changes without getting a new generation number.
@@ -141,11 +145,11 @@ def moved(past: Past, back: Patch) -> list[Operation]:
     former = past.rows.get(past.latest - 1)
     if former is None:
         return []
-    guard = _on(past.row, HISTORY, "wait", **_latest(past))
-    return [guard, _on(former, GENERATION, "update", row={"back": packed(back)})]
+    guard = _row_operation(past.row, HISTORY, "wait", **_unchanged_condition(past))
+    return [guard, _row_operation(former, GENERATION, "update", row={"back": encode_patch(back)})]
 
 
-def forgotten(tables: Any, most: int) -> Iterable[Operation]:
+def prune_history_operations(tables: Any, most: int) -> Iterable[Operation]:
     """Yield the operations that delete the oldest histories of destroyed topologies.
 
     `most` is the number of histories to keep.
@@ -174,12 +178,12 @@ def _insert(
     return {"op": "insert", "table": GENERATION, "uuid-name": name, "row": row}
 
 
-def _latest(past: Past) -> dict[str, Any]:
+def _unchanged_condition(past: StoredHistory) -> dict[str, Any]:
     columns = {"latest": past.latest, "destroyed": past.destroyed}
     return {"timeout": 0, "until": "==", "columns": list(columns), "rows": [columns]}
 
 
-def _on(row: Any, table: str, operation: str, /, **rest: Any) -> Operation:
+def _row_operation(row: Any, table: str, operation: str, /, **rest: Any) -> Operation:
     return {"op": operation, "table": table, "where": [["_uuid", "==", _uuid(row)]], **rest}
 
 

@@ -17,20 +17,20 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.member_claims import Claims, TakeoverClock, nic_identities
 from vswitchctl.intent.member_notes import NO_NOTES, read_notes
-from vswitchctl.intent.own_rows import Handed, failed, members, moves
-from vswitchctl.intent.past import Past, past_of
+from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_members
+from vswitchctl.intent.past import StoredHistory, read_history
 from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import Key, Part, keyed
+from vswitchctl.intent.rows import Key, Part, index_by_key
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
-from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, Failed
+from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.members import MemberNodes
 from vswitchctl.topology.queries.current_hosts import Relocation
 
-Touched = Mapping[UUID, set[str] | None]
+ChangedRows = Mapping[UUID, set[str] | None]
 """Maps the UUID of each changed row to its changed columns, or to None if the row was added or deleted."""
 
 
@@ -43,11 +43,13 @@ class _Entry:
     """
 
     part: Part
-    places: dict[UUID, Place]
+    places: dict[UUID, RowLocation]
     stored: Stored | None = None
     joined: MemberNodes = field(default_factory=MemberNodes)
     claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_refused_claims))
-    current: Latest[Stored] = field(default_factory=lambda: Latest(partial(_current, Relocation())))
+    current: Latest[Stored] = field(
+        default_factory=lambda: Latest(partial(_with_runtime_state, Relocation()))
+    )
 
 
 class Replica:
@@ -62,9 +64,9 @@ class Replica:
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
         self._same_moves = Steady[Mapping[str, tuple[Move, ...]]]()
-        self._same_failed = Steady[Mapping[str, Failed]]()
+        self._same_failed = Steady[Mapping[str, FailedLinks]]()
         self._members: Mapping[str, tuple[Member, ...]] = {}
-        self.handed: Handed | None = None
+        self.handed: LocalHandovers | None = None
         self._expected: Part | None = None
         self._complete = dict[UUID, int]()
 
@@ -88,8 +90,8 @@ class Replica:
 
         This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        # In another thread, `_refreshed` clears the cache `_intent` before it resets the flag `unread`. This
-        # method must therefore read the flag first.
+        # In another thread, `_refresh_entries` clears the cache `_intent` before it resets the flag `unread`.
+        # This method must therefore read the flag first.
         return None if self._idl.unread else self._intent
 
     def intent(self) -> Mapping[str, Stored]:
@@ -97,13 +99,13 @@ class Replica:
 
         The result is the same object until something changes. Raises InvalidTopology.
         """
-        entries = self._refreshed()
+        entries = self._refresh_entries()
         if self._intent is None:
             handovers = self._same_moves(moves(self._idl.tables, self.handed))
-            failed_tunnels = self._same_failed(failed(self._idl.tables))
+            failed_tunnels = self._same_failed(read_failed_tunnels(self._idl.tables))
             decoded = {
                 name: entry.current(joined, handovers.get(name, ()), failed_tunnels.get(name, NONE_FAILED))
-                for name, entry, joined in self._joined(entries.values())
+                for name, entry, joined in self._with_members(entries.values())
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
         return self._intent
@@ -113,9 +115,9 @@ class Replica:
 
         Each joined VM is placed on the host that reported the VM first.
         """
-        return {name: joined for name, _, joined in self._joined(self._refreshed().values())}
+        return {name: joined for name, _, joined in self._with_members(self._refresh_entries().values())}
 
-    def _joined(self, entries: Collection[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
+    def _with_members(self, entries: Collection[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
         """Yield (name, cache entry, topology) for each entry, adding the VMs that joined through libvirt.
 
         Raises InvalidTopology.
@@ -130,7 +132,7 @@ class Replica:
     def _decide_claims(self, entries: Iterable[_Entry]) -> None:
         """Resolve the conflicts between the NIC reports of all hosts. Raises InvalidTopology."""
         tables = self._idl.tables
-        rows, notes, handovers = members(tables), read_notes(tables), moves(tables, self.handed)
+        rows, notes, handovers = read_members(tables), read_notes(tables), moves(tables, self.handed)
         local = nic_identities(
             row for topology_rows in rows.values() for row in topology_rows if row.host == self._host
         )
@@ -150,12 +152,12 @@ class Replica:
         }
         # Reuse the previous tuple if a topology's Member rows are unchanged. The topology then remains the
         # same object and is not compiled again.
-        self._members = _reusing(self._members, {name: claims[name].members() for name in claims})
+        self._members = _reuse_unchanged(self._members, {name: claims[name].members() for name in claims})
         refused = {name: tuple(claims[name].refused) for name in claims}
-        self._refused_claims = _reusing(self._refused_claims, refused)
+        self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
         self._claims_outdated, self._claims_were_read = False, True
 
-    def hand_over(self, handed: Handed) -> bool:
+    def hand_over(self, handed: LocalHandovers) -> bool:
         """Apply this host's VM handovers before they reach the database, and return whether they changed."""
         if handed == self.handed:
             return False
@@ -181,7 +183,9 @@ class Replica:
 
     def others(self, name: str) -> list[Part]:
         """Return the rows of all topologies except the named topology."""
-        return [entry.part for entry in self._refreshed().values() if entry.part.columns["name"] != name]
+        return [
+            entry.part for entry in self._refresh_entries().values() if entry.part.columns["name"] != name
+        ]
 
     def applied(self, host: str) -> dict[str, Any]:
         """Return a host's status reports from table Applied, by topology name."""
@@ -192,19 +196,19 @@ class Replica:
         """Return all rows of table Host."""
         return list(self._idl.tables[HOST].rows.values())
 
-    def past(self, name: str) -> Past | None:
+    def past(self, name: str) -> StoredHistory | None:
         """Return the history of an existing or destroyed topology, or None if no history is stored."""
-        return past_of(self._idl.tables, name)
+        return read_history(self._idl.tables, name)
 
     @property
     def tables(self) -> Any:
         return self._idl.tables
 
     def _entry(self, name: str) -> _Entry | None:
-        entries = self._refreshed().values()
+        entries = self._refresh_entries().values()
         return next((entry for entry in entries if entry.part.columns["name"] == name), None)
 
-    def _refreshed(self) -> dict[UUID, _Entry]:
+    def _refresh_entries(self) -> dict[UUID, _Entry]:
         """Update the cache with the rows that any client has changed, and return the cache entries.
 
         The cache is not updated while requested rows are still arriving. Otherwise, the daemon would tear
@@ -221,14 +225,16 @@ class Replica:
             self._intent = None
         for uuid, entry in self._entries.items():
             if not entry.places.keys().isdisjoint(touched):
-                self._entries[uuid] = _renew(entry, self._idl.tables, uuid, touched)
+                self._entries[uuid] = _refresh_entry(entry, self._idl.tables, uuid, touched)
                 self._intent = None
         for uuid in rows.keys() - self._entries.keys():
-            self._entries[uuid] = (None if rewritten else self._written(rows[uuid])) or _read(rows[uuid])
+            self._entries[uuid] = (None if rewritten else self._entry_from_own_write(rows[uuid])) or _read(
+                rows[uuid]
+            )
             self._intent = None
         return self._entries
 
-    def _written(self, row: Any) -> _Entry | None:
+    def _entry_from_own_write(self, row: Any) -> _Entry | None:
         """Build a cache entry from the rows that this daemon has just written for a new topology.
 
         Return None if `row` belongs to another topology or has changed since the write.
@@ -250,7 +256,7 @@ class Replica:
 _Value = TypeVar("_Value")
 
 
-def _reusing(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
+def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
     """Return a copy of the mapping `now` that reuses the objects in `before` for unchanged values."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
@@ -259,13 +265,15 @@ def _with_refused_claims(stored: Stored, refused: tuple[RefusedClaim, ...]) -> S
     return replace(stored, refused_claims=refused) if refused else stored
 
 
-def _current(relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: Failed) -> Stored:
+def _with_runtime_state(
+    relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: FailedLinks
+) -> Stored:
     """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
     moved = relocated(stored, handed)
     return replace(moved, failed=broken) if broken else moved
 
 
-class Place(NamedTuple):
+class RowLocation(NamedTuple):
     """The location of a row in the tree of a topology's rows.
 
     The parent row `above` refers to the row in `column` under `key`. For the root row, `above` is None.
@@ -281,20 +289,20 @@ def _read(row: Any) -> _Entry:
 
 
 def _entry_of(part: Part) -> _Entry:
-    entry = _Entry(part, {cast(UUID, part.row): Place(None)})
-    _place_below(part, entry.places)
+    entry = _Entry(part, {cast(UUID, part.row): RowLocation(None)})
+    _index_descendants(part, entry.places)
     return entry
 
 
-def _place_below(part: Part, places: dict[UUID, Place]) -> None:
+def _index_descendants(part: Part, places: dict[UUID, RowLocation]) -> None:
     for column, children in part.parts.items():
         for key, child in children.items():
             if child.row is not None:
-                places[child.row] = Place(part.row, column, key)
-            _place_below(child, places)
+                places[child.row] = RowLocation(part.row, column, key)
+            _index_descendants(child, places)
 
 
-def _renew(entry: _Entry, tables: Any, uuid: UUID, touched: Touched) -> _Entry:
+def _refresh_entry(entry: _Entry, tables: Any, uuid: UUID, touched: ChangedRows) -> _Entry:
     """Return a cache entry in which the changed rows are read again and all other rows are reused."""
     row = tables[TOPOLOGY.name].rows[uuid]
     if touched.get(uuid, set()) is None:
@@ -305,19 +313,21 @@ def _renew(entry: _Entry, tables: Any, uuid: UUID, touched: Touched) -> _Entry:
         while place.above is not None:
             stale.setdefault(place.above, {}).setdefault(place.column, set()).add(place.key)
             place = entry.places[place.above]
-    return replace(entry, part=_Renewal(tables, entry.places, touched, stale).part(entry.part), stored=None)
+    return replace(
+        entry, part=_RowRefresher(tables, entry.places, touched, stale).part(entry.part), stored=None
+    )
 
 
 @dataclass(slots=True)
-class _Renewal:
+class _RowRefresher:
     """Reads the changed rows of a cached topology again.
 
     `stale[row][column]` contains the keys of the child rows that have changed or have changed descendants.
     """
 
     tables: Any
-    places: dict[UUID, Place]
-    touched: Touched
+    places: dict[UUID, RowLocation]
+    touched: ChangedRows
     stale: Mapping[UUID, Mapping[str, set[Key]]]
 
     def part(self, part: Part) -> Part:
@@ -325,24 +335,28 @@ class _Renewal:
         row, changed = self.tables[part.table.name].rows[uuid], self.touched.get(uuid) or set()
         columns = part.columns | {name: getattr(row, name) for name in changed & set(part.table.every_column)}
         parts = dict(part.parts)
-        for column, table in columns_below(part.table).items():
+        for column, table in child_columns(part.table).items():
             keys = self.stale.get(uuid, {}).get(column, set())
             if column in changed:
-                parts[column] = self._listed(part, column, table, getattr(row, column), keys)
+                parts[column] = self._reload_child_list(part, column, table, getattr(row, column), keys)
             elif keys:
-                parts[column] = self._replaced(part, column, table, keys)
+                parts[column] = self._refresh_children(part, column, table, keys)
         return part.renewed(columns, parts)
 
-    def _replaced(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
+    def _refresh_children(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
         """Read the changed child rows in `keys` again, for a column that has not gained or lost rows."""
         children = dict(part.parts[column])
         ordering = {table.order, table.identity}
         moved = any((self.touched.get(cast(UUID, children[key].row)) or set()) & ordering for key in keys)
         for key in keys:
             children[key] = self.part(children[key])
-        return self._put(part, column, in_order(table, list(children.values()))) if moved else children
+        return (
+            self._index_children(part, column, in_order(table, list(children.values())))
+            if moved
+            else children
+        )
 
-    def _listed(
+    def _reload_child_list(
         self, part: Part, column: str, table: Table, rows: list[Any], keys: set[Key]
     ) -> dict[Key, Part]:
         """Update the cached child rows of a column that has gained or lost rows."""
@@ -353,25 +367,25 @@ class _Renewal:
             key, child = cached.pop(row.uuid.int, (None, None))
             if child is None:
                 child = read_part(table, row)
-                _place_below(child, self.places)
+                _index_descendants(child, self.places)
             elif key in keys:
                 child = self.part(child)
             children.append(child)
         for _, removed in cached.values():
             for descendant in removed.walk():
                 self.places.pop(cast(UUID, descendant.row), None)
-        return self._put(part, column, in_order(table, children))
+        return self._index_children(part, column, in_order(table, children))
 
-    def _put(self, part: Part, column: str, children: dict[Key, Part]) -> dict[Key, Part]:
+    def _index_children(self, part: Part, column: str, children: dict[Key, Part]) -> dict[Key, Part]:
         former = part.parts[column]
         for key, child in children.items():
             if former.get(key) is not child:
-                self.places[cast(UUID, child.row)] = Place(part.row, column, key)
+                self.places[cast(UUID, child.row)] = RowLocation(part.row, column, key)
         return children
 
 
 @cache
-def columns_below(table: Table) -> Mapping[str, Table]:
+def child_columns(table: Table) -> Mapping[str, Table]:
     """Map each column that refers to child rows to the table of these child rows."""
     child_tables = {held.column: held.table for held in table.holds}
     if table is TOPOLOGY:
@@ -389,11 +403,11 @@ def read_part(table: Table, row: Any) -> Part:
     columns = read_columns(row, _columns(table))
     parts = {
         column: in_order(child_table, [read_part(child_table, child) for child in getattr(row, column)])
-        for column, child_table in columns_below(table).items()
+        for column, child_table in child_columns(table).items()
     }
     return Part(table, columns, parts, row.uuid)
 
 
 def in_order(table: Table, parts: list[Part]) -> dict[Key, Part]:
     """Sort sibling rows by the table's order column, and return them by key."""
-    return keyed(table, sorted(parts, key=lambda part: part.columns.get(table.order, 0)))
+    return index_by_key(table, sorted(parts, key=lambda part: part.columns.get(table.order, 0)))

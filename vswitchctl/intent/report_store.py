@@ -9,13 +9,13 @@ from vswitchctl.errors import Forbidden
 from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
-from vswitchctl.intent.own_rows import Handed, arrivals, handover, moves
+from vswitchctl.intent.own_rows import LocalHandovers, handover, moves, read_arrivals
 from vswitchctl.intent.status_commands import (
     ForgetHostCommand,
     OwnRowsCommand,
     RegisterCommand,
-    RemovedCommand,
     ReportCommand,
+    ReportRemovalCommand,
 )
 from vswitchctl.intent.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
 from vswitchctl.model.document.placement import daemons
@@ -55,7 +55,7 @@ class ReportStore(IntentClient):
         `failed` maps each topology that could not be removed to the reason. Raises Unreachable and
         ApplyError.
         """
-        command = RemovedCommand(self._replica, self.host, there, failed)
+        command = ReportRemovalCommand(self._replica, self.host, there, failed)
         with self._reading():
             done = command.done
         if not done:
@@ -91,9 +91,9 @@ class ReportStore(IntentClient):
         with self._reading():
             tables = self._replica.tables
             handovers = moves(tables, self._replica.handed)
-            return tuple(move for topology_moves in handovers.values() for move in topology_moves), arrivals(
-                tables
-            )
+            return tuple(
+                move for topology_moves in handovers.values() for move in topology_moves
+            ), read_arrivals(tables)
 
     def report_guests(self, handed: Collection[Move], coming: Collection[Arrival]) -> None:
         """Report the VMs that are migrating from or to this host.
@@ -105,7 +105,7 @@ class ReportStore(IntentClient):
         traffic before the other hosts learn of the migration. Raises Unreachable and ApplyError.
         """
         with self._reading():
-            has_changed = self._replica.hand_over(Handed(self.host, frozenset(handed)))
+            has_changed = self._replica.hand_over(LocalHandovers(self.host, frozenset(handed)))
         if has_changed:
             self._connection.call(self._connection.on_change)
         self._replace_own_rows(MOVE, [move._asdict() for move in sorted(handed)])

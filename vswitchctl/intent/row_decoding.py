@@ -18,12 +18,12 @@ from vswitchctl.intent.tables import (
     EXTRA_KEYS,
     NETWORK,
     TOPOLOGY,
-    Held,
+    ChildColumn,
 )
 from vswitchctl.memo import same
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.topology.object_reuse import alike
+from vswitchctl.topology.object_reuse import is_equal_in_order
 
 
 def to_stored(root: Part) -> Stored:
@@ -38,7 +38,7 @@ def to_stored(root: Part) -> Stored:
         meters_of(root),
         root.work_out("vnis", _vnis, root.parts[NETWORKS]),
         root.columns["home"],
-        places=root.work_out("places", _places, root.parts[ACLS]),
+        places=root.work_out("places", _rule_numbers_by_acl, root.parts[ACLS]),
     )
 
 
@@ -57,14 +57,16 @@ def _decode(part: Part) -> Any:
     """Return the model object for a row and its children. The object is cached until the rows change."""
     if part.decoded is None:
         try:
-            part.decoded = _made(part)
+            part.decoded = _build_model(part)
         except ValidationError as error:
-            raise InvalidTopology(tuple(_finding(part, details) for details in error.errors())) from error
+            raise InvalidTopology(
+                tuple(_describe_error(part, details) for details in error.errors())
+            ) from error
         part.former = None
     return part.decoded
 
 
-def _made(part: Part) -> Any:
+def _build_model(part: Part) -> Any:
     """Build the model object for a row and its children. Raises ValidationError."""
     table = part.table
     value: dict[str, Any] = {
@@ -76,10 +78,10 @@ def _made(part: Part) -> Any:
             merge_extra_keys(extra_keys, value)
         except ValueError as error:
             details = {"type": "json_invalid", "loc": (EXTRA_KEYS,), "msg": str(error)}
-            raise InvalidTopology((_finding(part, details),)) from error
+            raise InvalidTopology((_describe_error(part, details),)) from error
     for attribute, columns in held_attributes(table).items():
         children = (part.parts[held.column] for held in columns)
-        value[attribute] = part.work_out(attribute, partial(_decode_below, columns), *children)
+        value[attribute] = part.work_out(attribute, partial(_decode_children, columns), *children)
     if table is NETWORK:
         unpack_group_settings(value)
     if table is TOPOLOGY:
@@ -90,16 +92,20 @@ def _made(part: Part) -> Any:
         return table.model.model_validate({**table.constant, **value}, context=STORED)
     # Validate only the changed attributes, and reuse the previous objects for all other attributes.
     model, values = part.former
-    changed = {name: new for name, new in value.items() if name not in values or not alike(new, values[name])}
+    changed = {
+        name: new
+        for name, new in value.items()
+        if name not in values or not is_equal_in_order(new, values[name])
+    }
     validated = table.model.model_validate(
         {**table.constant, "name": value["name"], **changed}, context=STORED
     )
     return model.model_copy(
-        update={name: _uncopied(getattr(validated, name), given) for name, given in changed.items()}
+        update={name: _reuse_rule_tuples(getattr(validated, name), given) for name, given in changed.items()}
     )
 
 
-def _uncopied(checked: Any, given: Any) -> Any:
+def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
     """Return the validated value `checked`, reusing the original tuples of ACL rules from `given`.
 
     A tuple is reused only if the validation copied the tuple without changing it.
@@ -112,7 +118,7 @@ def _uncopied(checked: Any, given: Any) -> Any:
     }
 
 
-def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
+def _decode_children(columns: Sequence[ChildColumn], *parts: Mapping[Key, Part]) -> Any:
     """Decode one attribute of the model from the child rows that store the attribute."""
     children = [child for held in parts for child in held.values()]
     if columns[0].form == "single":
@@ -123,7 +129,7 @@ def _decode_below(columns: Sequence[Held], *parts: Mapping[Key, Part]) -> Any:
     return tuple(_decode(child) for child in children)
 
 
-def _finding(part: Part, found: Any) -> str:
+def _describe_error(part: Part, found: Any) -> str:
     label = f"{part.table.name.lower()} '{part.columns.get('name', '')}'"
     if found["type"] == "extra_forbidden":
         return (
@@ -141,13 +147,13 @@ def sources_of(root: Part) -> Mapping[str, str]:
     """Map the path of each entity to its source location ('file:line'), if the location is known."""
     root_source = {"topology": root.columns["source"]} if root.columns.get("source") else {}
     child_sources = (
-        root.work_out(f"sources of {held.column}", _sources_below, root.parts[held.column])
+        root.work_out(f"sources of {held.column}", _section_sources, root.parts[held.column])
         for held in root.table.holds
     )
     return ChainMap(root_source, *child_sources)
 
 
-def _sources_below(parts: Mapping[Key, Part]) -> dict[str, str]:
+def _section_sources(parts: Mapping[Key, Part]) -> dict[str, str]:
     return dict(pair for part in parts.values() for pair in _sources(part, "", 0))
 
 
@@ -164,22 +170,22 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
         parts = part.parts[held.column]
         # Source locations are cached for each ACL, so only the rules of a changed ACL are read again.
         if parts:
-            yield from part.work_out(f"sources of {held.column}", _sources_held, name, parts).items()
+            yield from part.work_out(f"sources of {held.column}", _child_sources, name, parts).items()
 
 
-def _sources_held(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
+def _child_sources(parent: str, parts: Mapping[Key, Part]) -> dict[str, str]:
     return dict(
         pair for number, part in enumerate(parts.values(), 1) for pair in _sources(part, parent, number)
     )
 
 
-def _places(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:
+def _rule_numbers_by_acl(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]:
     return {
-        acl.columns["name"]: acl.work_out("places", _places_held, acl.parts[RULES]) for acl in acls.values()
+        acl.columns["name"]: acl.work_out("places", _rule_numbers, acl.parts[RULES]) for acl in acls.values()
     }
 
 
-def _places_held(rules: Mapping[Key, Part]) -> tuple[int, ...]:
+def _rule_numbers(rules: Mapping[Key, Part]) -> tuple[int, ...]:
     """Return the sequence numbers of an ACL's rules, or () if the numbers do not ascend.
 
     All numbers are 0 in rows that were written before the column `place` existed.

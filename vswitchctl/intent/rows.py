@@ -29,7 +29,7 @@ from vswitchctl.intent.tables import (
     TUN,
     UPLINK,
     VM,
-    Held,
+    ChildColumn,
     Table,
     Value,
 )
@@ -50,7 +50,7 @@ ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
 RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
 INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
 
-_NOTHING: Mapping[type, Value] = {dict: {}, list: []}
+_EMPTY_VALUES: Mapping[type, Value] = {dict: {}, list: []}
 """All rows share one empty dict and one empty list, because most columns are empty.
 
 Sharing is safe because column values are never modified in place.
@@ -135,7 +135,7 @@ class Part:
                 yield from part.walk()
 
 
-def keyed(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
+def index_by_key(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
     """Index sibling rows by key. Rows with equal names, such as parallel links, are numbered in order."""
     seen: dict[str, int] = {}
     result: dict[Key, Part] = {}
@@ -173,12 +173,12 @@ def to_part(
         part.columns["zone"] = zones.get(end, 0)
     for router in root.parts[ROUTERS].values():
         router.columns["zone"] = zones.get(f"{ROUTERS}/{router.columns['name']}", 0)
-    for end, part in limited_of(root):
+    for end, part in rate_limit_rows(root):
         part.columns["meter"] = (meters or {}).get(end, -1) + 1
     for acl in root.parts[ACLS].values():
-        place_rules(acl, places.get(acl.columns["name"], ()))
-    leaf = _NOTHING[dict]
-    root.parts[CLAIMS] = keyed(
+        set_rule_numbers(acl, places.get(acl.columns["name"], ()))
+    leaf = _EMPTY_VALUES[dict]
+    root.parts[CLAIMS] = index_by_key(
         CLAIM,
         (
             Part(CLAIM, {"host": host, "device": resource, "topology": topology.name, "entity": entity}, leaf)
@@ -187,7 +187,7 @@ def to_part(
             )
         ),
     )
-    _place(root, stored)
+    _reuse_positions(root, stored)
     return root
 
 
@@ -197,7 +197,7 @@ def with_child(root: Part, column: str, child: Part) -> Part:
     key = child.columns["name"], 0
     existing = siblings.get(key)
     last_position = max((part.columns["position"] for part in siblings.values()), default=0)
-    _place(child, existing)
+    _reuse_positions(child, existing)
     child.columns["position"] = (
         existing.columns["position"] if existing is not None else last_position + POSITION_STRIDE
     )
@@ -215,7 +215,7 @@ def entity_part(table: Table, name: str, value: Any, sources: Mapping[str, str])
     return _encode(table, _Item(name, 0, value), "", sources)
 
 
-def place_rules(acl: Part, places: Sequence[int]) -> None:
+def set_rule_numbers(acl: Part, places: Sequence[int]) -> None:
     """Write the sequence numbers in `places` to the rows of an ACL's rules, or 0 if `places` is empty."""
     for index, rule in enumerate(acl.parts[RULES].values()):
         rule.columns["place"] = places[index] if places else 0
@@ -248,12 +248,12 @@ def _zones(routers: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str,
     return {end: part.columns["zone"] for end, part in rows if part.columns["zone"]}
 
 
-def limited_of(root: Part) -> Iterator[tuple[str, Part]]:
+def rate_limit_rows(root: Part) -> Iterator[tuple[str, Part]]:
     """Yield (name, row) for every interface and uplink, which are the entities that can have rate limits."""
-    return _limited(root.parts[UPLINKS], *_endpoint_nodes(root))
+    return _rate_limit_rows(root.parts[UPLINKS], *_endpoint_nodes(root))
 
 
-def _limited(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> Iterator[tuple[str, Part]]:
+def _rate_limit_rows(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> Iterator[tuple[str, Part]]:
     yield from _interfaces(*nodes)
     for part in uplinks.values():
         yield part.columns["name"], part
@@ -268,7 +268,7 @@ def meters_of(root: Part) -> dict[str, int]:
 
 
 def _meters(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str, int]:
-    limited = _limited(uplinks, *nodes)
+    limited = _rate_limit_rows(uplinks, *nodes)
     return {end: part.columns["meter"] - 1 for end, part in limited if part.columns["meter"]}
 
 
@@ -286,7 +286,7 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
     columns: dict[str, Value] = {}
     for attribute, column, encode in _encoders(table):
         encoded = encode(value if table.bare else getattr(value, attribute))
-        columns[column] = encoded or _NOTHING.get(type(encoded), encoded)
+        columns[column] = encoded or _EMPTY_VALUES.get(type(encoded), encoded)
     if table.model is not None:
         columns[EXTRA_KEYS] = encode_extra_keys(table, value)
     if table is NETWORK:
@@ -303,8 +303,8 @@ def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) 
         children = value if table.bare else getattr(value, held.attribute)
         items = _items(held, children) if children or held.form == "single" else ()
         encoded = [_encode(held.table, child, name, sources) for child in items]
-        parts[held.column] = keyed(held.table, encoded) if encoded else _NOTHING[dict]
-    return Part(table, columns, parts or _NOTHING[dict], made_of=value)
+        parts[held.column] = index_by_key(held.table, encoded) if encoded else _EMPTY_VALUES[dict]
+    return Part(table, columns, parts or _EMPTY_VALUES[dict], made_of=value)
 
 
 @cache
@@ -313,7 +313,7 @@ def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ..
     return tuple((name, table.column(name), codec.encode) for name, codec in table.columns.items())
 
 
-def _items(held: Held, value: Any) -> list[_Item]:
+def _items(held: ChildColumn, value: Any) -> list[_Item]:
     """Return the entities in the model attribute `value` that are stored in the column `held.column`."""
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
@@ -329,18 +329,18 @@ def _items(held: Held, value: Any) -> list[_Item]:
 
 
 @cache
-def held_attributes(table: Table) -> Mapping[str, Sequence[Held]]:
+def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
     """Map each model attribute that contains child entities to the columns that store the children.
 
     An attribute such as `nodes` is spread over several columns, whose rows share one sequence of positions.
     """
-    result: dict[str, list[Held]] = {}
+    result: dict[str, list[ChildColumn]] = {}
     for held in table.holds:
         result.setdefault(held.attribute, []).append(held)
     return result
 
 
-def _place(part: Part, stored: Part | None) -> None:
+def _reuse_positions(part: Part, stored: Part | None) -> None:
     """Give rows their stored positions if possible, so that the rows need not be written again."""
     if stored is None:
         return
@@ -354,11 +354,11 @@ def _place(part: Part, stored: Part | None) -> None:
             for key, child in stored.parts.get(held.column, {}).items()
         }
         for row_key, child in new_rows.items():
-            _place(child, stored_rows.get(row_key))
+            _reuse_positions(child, stored_rows.get(row_key))
         if columns[0].form == "single":
             continue
         order = sorted(new_rows, key=lambda row_key: new_rows[row_key].columns["position"])
-        placed = positions(
+        placed = allocate_positions(
             order, {row_key: child.columns["position"] for row_key, child in stored_rows.items()}
         )
         for row_key, position in zip(order, placed, strict=True):
@@ -370,11 +370,11 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
     stored_positions = {key: child.columns["position"] for key, child in stored.items()}
     placed = {}
     for (key, child), position in zip(
-        children.items(), positions(list(children), stored_positions), strict=True
+        children.items(), allocate_positions(list(children), stored_positions), strict=True
     ):
         stored_child = stored.get(key)
         if child is not stored_child:
-            _place(child, stored_child)
+            _reuse_positions(child, stored_child)
             child.columns["position"] = position
         elif position != stored_positions[key]:
             placed[key] = replace(child, columns={**child.columns, "position": position})
@@ -383,7 +383,7 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
     return placed
 
 
-def positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> list[int]:
+def allocate_positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> list[int]:
     """Return ascending positions for the sibling rows in `order`.
 
     The rows keep their `stored` positions unless their order has changed or a gap is too small for the new

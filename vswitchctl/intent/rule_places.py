@@ -12,26 +12,26 @@ from difflib import SequenceMatcher
 from itertools import pairwise
 
 from vswitchctl.model.document.acl import MAX_RULES, Rule
-from vswitchctl.model.state.intent import Acls, Places, places_in
+from vswitchctl.model.state.intent import Acls, Places, rule_sequence_numbers
 
-STEP = 16
+RULE_NUMBER_GAP = 16
 """The preferred gap between the numbers of ACL rules. Users often insert several rules at one place."""
 
 
-def allocate_places(acls: Acls, former: Acls, places: Places) -> dict[str, tuple[int, ...]]:
+def allocate_rule_numbers(acls: Acls, former: Acls, places: Places) -> dict[str, tuple[int, ...]]:
     """Assign a sequence number to every ACL rule, renumbering as few existing rules as possible.
 
     An edited rule keeps its number. `former` contains the current rules, and `places` contains their numbers.
     """
     return {
-        name: _kept(rules, former[name], places_in(former, places, name))
+        name: _renumber_rules(rules, former[name], rule_sequence_numbers(former, places, name))
         if name in former
-        else _filled([None] * len(rules))
+        else _fill_numbers([None] * len(rules))
         for name, rules in acls.items()
     }
 
 
-def _kept(rules: Sequence[Rule], former: Sequence[Rule], places: Sequence[int]) -> tuple[int, ...]:
+def _renumber_rules(rules: Sequence[Rule], former: Sequence[Rule], places: Sequence[int]) -> tuple[int, ...]:
     if rules == former:
         return tuple(places)
     numbers: list[int | None] = [None] * len(rules)
@@ -41,25 +41,25 @@ def _kept(rules: Sequence[Rule], former: Sequence[Rule], places: Sequence[int]) 
         if tag in ("equal", "replace"):
             for index, place in zip(range(new_start, new_end), places[old_start:old_end], strict=False):
                 numbers[index] = place
-    return _filled(numbers)
+    return _fill_numbers(numbers)
 
 
-def _filled(places: Sequence[int | None]) -> tuple[int, ...]:
+def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
     """Return ascending sequence numbers, with a new number for each None in `places`.
 
     An existing number is kept if it leaves enough room for the rules around it.
     """
-    retained = [(index, places[index] or 0) for index in reversed([*_staying(places)])]
+    retained = [(index, places[index] or 0) for index in reversed([*_retained_indexes(places)])]
     filled: list[int] = []
     for (before, low), (after, high) in pairwise([(-1, 0), *retained, (len(places), MAX_RULES + 1)]):
         between = after - before
-        step = min((high - low) // between, STEP)
+        step = min((high - low) // between, RULE_NUMBER_GAP)
         filled += [low + step * number for number in range(1, between)]
         filled.append(high)
     return tuple(filled[:-1])
 
 
-def _staying(places: Sequence[int | None]) -> Iterator[int]:
+def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
     """Yield the indexes of the largest set of rules that can keep their numbers, in reverse order.
 
     Define the offset of a rule as its sequence number minus its index. Two rules leave enough numbers for the

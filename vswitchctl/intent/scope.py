@@ -25,7 +25,7 @@ from vswitchctl.intent.tables import (
     PERMISSIONS,
     ROLES,
     TOPOLOGY,
-    UNSCOPED,
+    UNSCOPED_TABLES,
     Table,
 )
 
@@ -43,7 +43,7 @@ class Scope:
         self._replica = replica
         self._host = host
         self._topologies = frozenset[str]()
-        self._ask()
+        self._request_rows()
 
     def follow(self) -> bool:
         """Request the rows of new topologies, and return whether any requested rows have yet to arrive.
@@ -53,16 +53,16 @@ class Scope:
         topologies = frozenset(row.name for row in self._replica.tables[TOPOLOGY.name].rows.values())
         if topologies != self._topologies:
             self._topologies = topologies
-            self._ask()
+            self._request_rows()
         states = [table.condition_state for table in self._replica.tables.values()]
         return any(state.new is not None or state.requested is not None for state in states)
 
-    def _ask(self) -> None:
-        for table, condition in conditions(self._host, self._topologies).items():
+    def _request_rows(self) -> None:
+        for table, condition in monitor_conditions(self._host, self._topologies).items():
             self._replica.cond_change(table, condition)
 
 
-def conditions(host: str, topologies: Collection[str]) -> Mapping[str, Condition]:
+def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, Condition]:
     """Return the monitor condition for each table that is only partly replicated.
 
     `topologies` contains the names of the topologies that use `host`.
@@ -80,16 +80,16 @@ def conditions(host: str, topologies: Collection[str]) -> Mapping[str, Condition
         MOVE: relevant_reports,
         ARRIVAL: relevant_reports,
         MEMBER: relevant_reports,
-        **dict.fromkeys(SCOPED, scoped),
+        **dict.fromkeys(SCOPED_TABLES, scoped),
         **dict.fromkeys((CLAIM.name, HISTORY, GENERATION, ROLES, PERMISSIONS), NO_ROWS),
     }
 
 
-def _with_all_below(table: Table) -> Iterator[Table]:
+def _walk_tables(table: Table) -> Iterator[Table]:
     yield table
     for held in table.holds:
-        yield from _with_all_below(held.table)
+        yield from _walk_tables(held.table)
 
 
-SCOPED = frozenset(table.name for table in _with_all_below(TOPOLOGY) if table not in UNSCOPED)
+SCOPED_TABLES = frozenset(table.name for table in _walk_tables(TOPOLOGY) if table not in UNSCOPED_TABLES)
 """This set contains the names of the tables that have the column `scope`."""

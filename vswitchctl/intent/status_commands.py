@@ -12,11 +12,11 @@ from typing import Any
 import vswitchctl
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.operations import Operation, assign
+from vswitchctl.intent.operations import Operation, set_columns
 from vswitchctl.intent.replica import Replica
-from vswitchctl.intent.tables import APPLIED, HOST, SAID_BY_HOSTS, Value
+from vswitchctl.intent.tables import APPLIED, HOST, HOST_REPORT_TABLES, Value
 from vswitchctl.model.views.common import Status
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 
 class ReportCommand(IntentCommand):
@@ -35,10 +35,10 @@ class ReportCommand(IntentCommand):
         if row is not None:
             row.delete()
         columns = {"host": self._host, "topology": self._topology, **self._columns}
-        assign(txn.insert(txn.idl.tables[APPLIED]), columns)
+        set_columns(txn.insert(txn.idl.tables[APPLIED]), columns)
 
 
-class RemovedCommand(IntentCommand):
+class ReportRemovalCommand(IntentCommand):
     """Deletes this host's status reports for the topologies that were removed from this host.
 
     Other hosts wait for the deletion (see `await_removal`). If a removal has failed, the command reports the
@@ -70,7 +70,7 @@ class RemovedCommand(IntentCommand):
         for row, replacement in list(self._outdated()):
             row.delete()
             if replacement:
-                assign(txn.insert(txn.idl.tables[APPLIED]), replacement)
+                set_columns(txn.insert(txn.idl.tables[APPLIED]), replacement)
 
     def _outdated(self) -> Iterator[tuple[Any, Mapping[str, Value]]]:
         """Yield each outdated status row with its new column values, or with {} to delete the row."""
@@ -81,7 +81,7 @@ class RemovedCommand(IntentCommand):
             if name in self._failed:
                 replacement = {"host": self._host, "topology": name, "generation": row.generation}
                 replacement |= {"status": Status.FAILED.value, "reason": self._failed[name]}
-            if not replacement or not _says(row, replacement):
+            if not replacement or not _row_matches(row, replacement):
                 yield row, replacement
 
 
@@ -95,13 +95,13 @@ class RegisterCommand(IntentCommand):
     @property
     def done(self) -> bool:
         """Return whether the registration is up to date. The caller must hold the connection's lock."""
-        return any(_says(row, self._columns) for row in self._replica.hosts())
+        return any(_row_matches(row, self._columns) for row in self._replica.hosts())
 
     def run_idl(self, txn: Any) -> None:
         for row in self._replica.hosts():
             if row.name == self._columns["name"]:
                 row.delete()
-        assign(txn.insert(txn.idl.tables[HOST]), self._columns)
+        set_columns(txn.insert(txn.idl.tables[HOST]), self._columns)
 
 
 class ForgetHostCommand(IntentCommand):
@@ -118,7 +118,9 @@ class ForgetHostCommand(IntentCommand):
     def run_idl(self, txn: Any) -> None:
         registered = {row.name for row in self._replica.hosts()}
         if self._host not in registered and not self._tried:
-            raise NotFound(f"unknown host '{self._host}'", one_of(self._host, registered, "the hosts are"))
+            raise NotFound(
+                f"unknown host '{self._host}'", suggest_name(self._host, registered, "the hosts are")
+            )
         self._tried = True
         topologies = [name for name, stored in self._replica.intent().items() if self._host in stored.hosts]
         if topologies:
@@ -126,7 +128,7 @@ class ForgetHostCommand(IntentCommand):
                 f"host '{self._host}' is still used by these topologies: {', '.join(topologies)}",
                 "remove the host from each topology and apply the change, or destroy the topologies",
             )
-        for table, column in SAID_BY_HOSTS.items():
+        for table, column in HOST_REPORT_TABLES.items():
             txn.add_op({"op": "delete", "table": table, "where": [[column, "==", self._host]]})
 
 
@@ -144,27 +146,27 @@ class OwnRowsCommand(IntentCommand):
     def run_idl(self, txn: Any) -> None:
         missing = list(self._rows)
         for row in list(self._own()):
-            matching = next((desired for desired in missing if _says(row, desired)), None)
+            matching = next((desired for desired in missing if _row_matches(row, desired)), None)
             if matching is None:
                 row.delete()
             else:
                 missing.remove(matching)
         for columns in missing:
-            assign(txn.insert(txn.idl.tables[self._table]), columns)
+            set_columns(txn.insert(txn.idl.tables[self._table]), columns)
 
     @property
     def said(self) -> bool:
         """Return whether the host's rows are up to date. The caller must hold the connection's lock."""
         rows = list(self._own())
         return len(rows) == len(self._rows) and all(
-            any(_says(row, desired) for row in rows) for desired in self._rows
+            any(_row_matches(row, desired) for row in rows) for desired in self._rows
         )
 
     def _own(self) -> Iterator[Any]:
         return (row for row in self._replica.tables[self._table].rows.values() if row.host == self._host)
 
 
-def _says(row: Any, columns: Mapping[str, Value]) -> bool:
+def _row_matches(row: Any, columns: Mapping[str, Value]) -> bool:
     return all(getattr(row, name) == value for name, value in columns.items())
 
 

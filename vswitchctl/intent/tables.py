@@ -2,7 +2,7 @@
 
 A new key of the topology file needs no entry here, because `extra_keys.py` stores every key that has no
 column. If a new kind of entity needs its own rows, add its table to `vswitchctl.ovsschema`. Then add a
-`Table` to this file, and a `Held` entry to the parent table.
+`Table` to this file, and a `ChildColumn` entry to the parent table.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from vswitchctl.intent.column_codecs import (
     UNLESS_TRUE,
     UPLINK_LAN,
     Codec,
-    unless,
+    optional_with_default,
 )
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import Forward
@@ -103,7 +103,7 @@ class Table:
     constant: Mapping[str, str] = field(default_factory=dict)
     bare: str = ""
     in_parent: tuple[str, ...] = ()
-    holds: tuple[Held, ...] = ()
+    holds: tuple[ChildColumn, ...] = ()
     renamed: Mapping[str, str] = field(default_factory=dict)
 
     @property
@@ -122,7 +122,7 @@ class Table:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Held:
+class ChildColumn:
     """Describes a column that refers to child rows through strong references.
 
     `attribute` is the model attribute that contains the corresponding child entities.
@@ -134,23 +134,25 @@ class Held:
     column: str
 
 
-_ABOUT = {"description": PLAIN}
-_PLACED = {"host": OPTIONAL, **_ABOUT}
+_DESCRIPTION_COLUMNS = {"description": PLAIN}
+_NODE_COLUMNS = {"host": OPTIONAL, **_DESCRIPTION_COLUMNS}
 
-ROUTE = Table("Route", Route, {"to": PLAIN, "via": PLAIN, **_ABOUT}, stored=("position",), identity="to")
+ROUTE = Table(
+    "Route", Route, {"to": PLAIN, "via": PLAIN, **_DESCRIPTION_COLUMNS}, stored=("position",), identity="to"
+)
 TOPOLOGY_HOST = Table(
     "Topology_Host",
     Host,
-    {"address": OPTIONAL, "underlay": OPTIONAL, "mtu": PLAIN, "labels": MAP, **_ABOUT},
+    {"address": OPTIONAL, "underlay": OPTIONAL, "mtu": PLAIN, "labels": MAP, **_DESCRIPTION_COLUMNS},
     entity="hosts/{name}",
-    holds=(Held("routes", "ordered", ROUTE, "routes"),),
+    holds=(ChildColumn("routes", "ordered", ROUTE, "routes"),),
 )
 
-TENANT = Table("Tenant", Tenant, _ABOUT, entity="tenants/{name}")
+TENANT = Table("Tenant", Tenant, _DESCRIPTION_COLUMNS, entity="tenants/{name}")
 ALLOWED_PAIR = Table(
     "Allowed_Pair",
     AllowedPair,
-    {"mac": OPTIONAL, "ip": OPTIONAL, **_ABOUT},
+    {"mac": OPTIONAL, "ip": OPTIONAL, **_DESCRIPTION_COLUMNS},
     stored=("position",),
     identity="",
 )
@@ -166,12 +168,12 @@ PORT_GROUP = Table(
         "qos": OPTIONAL,
         "storm": STORM,
         "trunk": OPTIONAL,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     entity="networks/{parent}/{name}",
     # The DHCP settings of a port group are stored in the network's row. See `port_group_dhcp.py`.
     in_parent=("dhcp",),
-    holds=(Held("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
+    holds=(ChildColumn("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
 )
 NETWORK = Table(
     "Network",
@@ -185,15 +187,15 @@ NETWORK = Table(
         "vlan": OPTIONAL,
         "vni": OPTIONAL,
         "mtu": PLAIN,
-        "mac_ageing": unless(MAC_AGEING),
+        "mac_ageing": optional_with_default(MAC_AGEING),
         "storm": STORM,
         "dhcp": DHCP,
         "libvirt": OPTIONAL,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     stored=("name", "position", "source", "tag", "tunnel_key"),
     entity="networks/{name}",
-    holds=(Held("portgroups", "named", PORT_GROUP, "portgroups"),),
+    holds=(ChildColumn("portgroups", "named", PORT_GROUP, "portgroups"),),
 )
 BRIDGE = Table(
     "Bridge",
@@ -204,7 +206,7 @@ BRIDGE = Table(
         "openflow": OPTIONAL,
         "address": OPTIONAL,
         "unprotected": PLAIN,
-        **_PLACED,
+        **_NODE_COLUMNS,
     },
     entity="nodes/{name}",
     constant={"kind": "bridge"},
@@ -212,7 +214,7 @@ BRIDGE = Table(
 LINUX_BRIDGE = Table(
     "Linux_Bridge",
     LinuxBridge,
-    {"network": PLAIN, "external": PLAIN, "learn_limit": LEARNED, **_PLACED},
+    {"network": PLAIN, "external": PLAIN, "learn_limit": LEARNED, **_NODE_COLUMNS},
     entity="nodes/{name}",
     constant={"kind": "linux-bridge"},
 )
@@ -235,11 +237,11 @@ INTERFACE = Table(
         "learn_limit": LEARNED,
         "trunk": OPTIONAL,
         "dhcp": DHCP,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     stored=("name", "position", "source", "zone", "meter"),
     entity="interfaces/{parent}:{name}",
-    holds=(Held("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
+    holds=(ChildColumn("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
 )
 NAMESPACE = Table(
     "Namespace",
@@ -249,13 +251,13 @@ NAMESPACE = Table(
         "default_route": UNLESS_FALSE,
         "movable": UNLESS_TRUE,
         "standalone": UNLESS_TRUE,
-        **_PLACED,
+        **_NODE_COLUMNS,
     },
     entity="nodes/{name}",
     constant={"kind": "namespace"},
     holds=(
-        Held("interfaces", "named", INTERFACE, "interfaces"),
-        Held("routes", "ordered", ROUTE, "routes"),
+        ChildColumn("interfaces", "named", INTERFACE, "interfaces"),
+        ChildColumn("routes", "ordered", ROUTE, "routes"),
     ),
 )
 TUN = Table(
@@ -270,22 +272,22 @@ TUN = Table(
         "default_route": UNLESS_FALSE,
         "movable": UNLESS_TRUE,
         "standalone": UNLESS_TRUE,
-        **_PLACED,
+        **_NODE_COLUMNS,
     },
     entity="nodes/{name}",
     constant={"kind": "tun"},
     holds=(
-        Held("interfaces", "named", INTERFACE, "interfaces"),
-        Held("routes", "ordered", ROUTE, "routes"),
+        ChildColumn("interfaces", "named", INTERFACE, "interfaces"),
+        ChildColumn("routes", "ordered", ROUTE, "routes"),
     ),
 )
 VM = Table(
     "VM",
     Vm,
-    {"tenant": PLAIN, "domain": PLAIN, "standalone": UNLESS_TRUE, **_PLACED},
+    {"tenant": PLAIN, "domain": PLAIN, "standalone": UNLESS_TRUE, **_NODE_COLUMNS},
     entity="nodes/{name}",
     constant={"kind": "vm"},
-    holds=(Held("interfaces", "named", INTERFACE, "interfaces"),),
+    holds=(ChildColumn("interfaces", "named", INTERFACE, "interfaces"),),
 )
 UPLINK = Table(
     "Uplink",
@@ -300,7 +302,7 @@ UPLINK = Table(
         "storm": STORM,
         "rate": OPTIONAL,
         "shared_with_host": UNLESS_TRUE,
-        **_PLACED,
+        **_NODE_COLUMNS,
     },
     stored=("name", "position", "source", "meter"),
     entity="nodes/{name}",
@@ -309,7 +311,7 @@ UPLINK = Table(
 OVERLAY = Table(
     "Overlay",
     Overlay,
-    {"encapsulation": PLAIN, "port": OPTIONAL, **_ABOUT},
+    {"encapsulation": PLAIN, "port": OPTIONAL, **_DESCRIPTION_COLUMNS},
     entity="nodes/{name}",
     constant={"kind": "overlay"},
 )
@@ -322,7 +324,7 @@ LAN = Table(
         "network": OPTIONAL,
         "trunk": MAP,
         "shared_with_host": UNLESS_TRUE,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     entity="nodes/{name}",
     constant={"kind": "lan"},
@@ -330,7 +332,7 @@ LAN = Table(
 LINK = Table(
     "Link",
     Link,
-    {"ends": LIST, "kind": PLAIN, "port": OPTIONAL, "cost": PLAIN, **_ABOUT},
+    {"ends": LIST, "kind": PLAIN, "port": OPTIONAL, "cost": PLAIN, **_DESCRIPTION_COLUMNS},
     entity="links/{name}",
     named_by=link_name,
 )
@@ -343,12 +345,14 @@ QOS = Table(
         "min_rate": OPTIONAL,
         "max_pps": BOTH_WAYS,
         "dscp": OPTIONAL_TEXT,
-        "mechanism": unless("meter"),
-        **_ABOUT,
+        "mechanism": optional_with_default("meter"),
+        **_DESCRIPTION_COLUMNS,
     },
     entity="qos/{name}",
 )
-GROUP = Table("Group", Group, {"members": LIST, "addresses": LIST, **_ABOUT}, entity="groups/{name}")
+GROUP = Table(
+    "Group", Group, {"members": LIST, "addresses": LIST, **_DESCRIPTION_COLUMNS}, entity="groups/{name}"
+)
 ACL_RULE = Table(
     "ACL_Rule",
     Rule,
@@ -362,7 +366,7 @@ ACL_RULE = Table(
         "to": PEER,
         "stateful": PLAIN,
         "log": RATE,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     stored=("position", "source", "place"),
     identity="",
@@ -371,12 +375,17 @@ ACL_RULE = Table(
     renamed={"from": "peer_from", "to": "peer_to", "log": "log_rate"},
 )
 ACL = Table(
-    "ACL", None, {}, entity="acls/{name}", bare="rules", holds=(Held("rules", "ordered", ACL_RULE, "rules"),)
+    "ACL",
+    None,
+    {},
+    entity="acls/{name}",
+    bare="rules",
+    holds=(ChildColumn("rules", "ordered", ACL_RULE, "rules"),),
 )
 ROUTER_ROUTE = Table(
     "Router_Route",
     RouterRoute,
-    {"to": PLAIN, "via": PLAIN, "mac": OPTIONAL, **_ABOUT},
+    {"to": PLAIN, "via": PLAIN, "mac": OPTIONAL, **_DESCRIPTION_COLUMNS},
     stored=("position", "source"),
     identity="to",
     entity="routers/{parent}/{number}",
@@ -387,7 +396,7 @@ ROUTER_FLOATING = Table(
 ROUTER_FORWARD = Table(
     "Router_Forward",
     Forward,
-    {"port": PLAIN, "to": LIST, "protocol": PLAIN, "address": OPTIONAL, **_ABOUT},
+    {"port": PLAIN, "to": LIST, "protocol": PLAIN, "address": OPTIONAL, **_DESCRIPTION_COLUMNS},
     stored=("position", "source"),
     identity="port",
     entity="routers/{parent}/forwards/{number}",
@@ -401,14 +410,14 @@ ROUTER = Table(
         "connects": LIST,
         "outside": OPTIONAL,
         "nat": OPTIONAL,
-        **_ABOUT,
+        **_DESCRIPTION_COLUMNS,
     },
     stored=("name", "position", "source", "zone"),
     entity="routers/{name}",
     holds=(
-        Held("routes", "ordered", ROUTER_ROUTE, "routes"),
-        Held("floating", "named", ROUTER_FLOATING, "floating"),
-        Held("forwards", "ordered", ROUTER_FORWARD, "forwards"),
+        ChildColumn("routes", "ordered", ROUTER_ROUTE, "routes"),
+        ChildColumn("floating", "named", ROUTER_FLOATING, "floating"),
+        ChildColumn("forwards", "ordered", ROUTER_FORWARD, "forwards"),
     ),
 )
 EXPECT_GROUP = Table(
@@ -417,11 +426,11 @@ EXPECT_GROUP = Table(
 EXPECT = Table(
     "Expect",
     Expect,
-    _ABOUT,
+    _DESCRIPTION_COLUMNS,
     stored=("source",),
     identity="",
     entity="expect",
-    holds=(Held("reachable", "ordered", EXPECT_GROUP, "reachable"),),
+    holds=(ChildColumn("reachable", "ordered", EXPECT_GROUP, "reachable"),),
 )
 CLAIM = Table(
     "Claim", None, {}, stored=("host", "device", "topology", "entity"), identity="device", order="host"
@@ -435,30 +444,30 @@ Claims are computed and are not a model attribute, so `TOPOLOGY.holds` does not 
 TOPOLOGY = Table(
     "Topology",
     Topology,
-    {"name": PLAIN, **_ABOUT},
+    {"name": PLAIN, **_DESCRIPTION_COLUMNS},
     stored=("source", "generation", "revision", "home", "on"),
     entity="topology",
     holds=(
-        Held("hosts", "named", TOPOLOGY_HOST, "hosts"),
-        Held("tenants", "named", TENANT, "tenants"),
-        Held("networks", "named", NETWORK, "networks"),
-        Held("nodes", "named", BRIDGE, "bridges"),
-        Held("nodes", "named", LINUX_BRIDGE, "linux_bridges"),
-        Held("nodes", "named", NAMESPACE, "namespaces"),
-        Held("nodes", "named", TUN, "tuns"),
-        Held("nodes", "named", VM, "vms"),
-        Held("nodes", "named", UPLINK, "uplinks"),
-        Held("nodes", "named", OVERLAY, "overlays"),
-        Held("nodes", "named", LAN, "lans"),
-        Held("links", "ordered", LINK, "links"),
-        Held("qos", "named", QOS, "qos"),
-        Held("groups", "named", GROUP, "groups"),
-        Held("acls", "named", ACL, "acls"),
-        Held("routers", "named", ROUTER, "routers"),
-        Held("expect", "single", EXPECT, "expect"),
+        ChildColumn("hosts", "named", TOPOLOGY_HOST, "hosts"),
+        ChildColumn("tenants", "named", TENANT, "tenants"),
+        ChildColumn("networks", "named", NETWORK, "networks"),
+        ChildColumn("nodes", "named", BRIDGE, "bridges"),
+        ChildColumn("nodes", "named", LINUX_BRIDGE, "linux_bridges"),
+        ChildColumn("nodes", "named", NAMESPACE, "namespaces"),
+        ChildColumn("nodes", "named", TUN, "tuns"),
+        ChildColumn("nodes", "named", VM, "vms"),
+        ChildColumn("nodes", "named", UPLINK, "uplinks"),
+        ChildColumn("nodes", "named", OVERLAY, "overlays"),
+        ChildColumn("nodes", "named", LAN, "lans"),
+        ChildColumn("links", "ordered", LINK, "links"),
+        ChildColumn("qos", "named", QOS, "qos"),
+        ChildColumn("groups", "named", GROUP, "groups"),
+        ChildColumn("acls", "named", ACL, "acls"),
+        ChildColumn("routers", "named", ROUTER, "routers"),
+        ChildColumn("expect", "single", EXPECT, "expect"),
     ),
 )
-UNSCOPED = frozenset((TOPOLOGY, CLAIM))
+UNSCOPED_TABLES = frozenset((TOPOLOGY, CLAIM))
 """The tables Topology and Claim lack the column `scope`, which filters the replication of other rows.
 
 A Topology row lists its hosts itself, and only clients that write topologies read Claim rows.
@@ -472,7 +481,7 @@ MEMBER = "Member"
 """Table Member lists the NICs that joined a network through libvirt. See `member_rows.py`."""
 MIGRATION, DEPARTURE = "Migration", "Departure"
 """Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
-SAID_BY_HOSTS: Final = {
+HOST_REPORT_TABLES: Final = {
     HOST: "name",
     **dict.fromkeys((APPLIED, FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER, MIGRATION, DEPARTURE), "host"),
 }
@@ -492,5 +501,5 @@ HISTORY = "History"
 GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
 """Table Confirmation lists the generations that are rolled back unless the user confirms them."""
-ASIDE = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
+NON_INTENT_TABLES = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
 """A change to a table in this set does not affect the current topologies."""

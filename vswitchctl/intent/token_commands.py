@@ -6,7 +6,7 @@ from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.operations import assign
+from vswitchctl.intent.operations import set_columns
 from vswitchctl.intent.tables import TOKENS
 from vswitchctl.model.views.tokens import StoredToken
 
@@ -28,7 +28,7 @@ class AddTokenCommand(IntentCommand):
                     "revoke the existing token, or choose another name",
                 )
         expires = [] if token.expires is None else [token.expires]
-        assign(
+        set_columns(
             txn.insert(table),
             {
                 "id": token.id,

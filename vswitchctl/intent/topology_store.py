@@ -10,8 +10,8 @@ from vswitchctl.errors import InvalidTopology, NotFound
 from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.delete_command import DeleteTopologyCommand
-from vswitchctl.intent.history import DESTROYED_KEPT, document_of, form_of
-from vswitchctl.intent.past import UNKNOWN, Past, all_past
+from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, document_of, form_of
+from vswitchctl.intent.past import UNKNOWN_SUMMARY, StoredHistory, read_histories
 from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
 from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology
@@ -135,7 +135,7 @@ class TopologyStore(IntentClient):
     def histories(self) -> Mapping[str, tuple[Generation, ...]]:
         """Return the histories of all existing and destroyed topologies, by topology name."""
         with self._reading():
-            intent, past = self._replica.intent(), all_past(self._replica.tables)
+            intent, past = self._replica.intent(), read_histories(self._replica.tables)
             histories = {name: _generations(intent.get(name), past.get(name)) for name in {**intent, **past}}
         return {name: generations for name, generations in histories.items() if generations}
 
@@ -146,7 +146,7 @@ class TopologyStore(IntentClient):
                 f"topology '{name}' has no history",
                 (
                     "check the spelling of the topology name. vswitchctl keeps the history of existing "
-                    f"topologies and of the last {DESTROYED_KEPT} destroyed topologies"
+                    f"topologies and of the last {MAX_DESTROYED_HISTORIES} destroyed topologies"
                 ),
             )
         return generations
@@ -191,8 +191,8 @@ class TopologyStore(IntentClient):
             ) from error
 
 
-def _generations(stored: Stored | None, past: Past | None) -> tuple[Generation, ...]:
+def _generations(stored: Stored | None, past: StoredHistory | None) -> tuple[Generation, ...]:
     """Return the generations in a topology's history, or () if the topology is unknown."""
     if past is not None and past.fits(stored.generation if stored is not None else 0):
         return past.views()
-    return () if stored is None else (Generation(stored.generation, None, "apply", UNKNOWN, ""),)
+    return () if stored is None else (Generation(stored.generation, None, "apply", UNKNOWN_SUMMARY, ""),)

@@ -11,10 +11,10 @@ from vswitchctl.errors import NotFound
 from vswitchctl.intent.changed_rows import can_edit_rows, edit_rows, rebuild_rows
 from vswitchctl.intent.concurrent_writes import refuse_outdated
 from vswitchctl.intent.confirmations import (
-    awaited,
+    end_confirmation_operations,
     refuse_unconfirmed,
     require_unconfirmed,
-    settled,
+    start_confirmation_operations,
     unconfirmed_at,
 )
 from vswitchctl.intent.connection import IntentCommand
@@ -22,19 +22,25 @@ from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.history import (
     NOUNS,
     Form,
-    difference,
+    adapt_patch_to_sources,
+    create_patch,
     entity_summary,
     form_of,
     forms_of,
     outline_of,
     summary,
-    undo_of_move,
     undo_patch,
 )
-from vswitchctl.intent.member_rows import member_addresses, unchanged_members
+from vswitchctl.intent.member_rows import guard_unchanged_members, member_addresses
 from vswitchctl.intent.operations import Operation, operations
-from vswitchctl.intent.own_rows import members
-from vswitchctl.intent.past import Past, Step, added, moved, next_number
+from vswitchctl.intent.own_rows import read_members
+from vswitchctl.intent.past import (
+    Step,
+    StoredHistory,
+    add_generation_operations,
+    next_generation,
+    replace_patch_operations,
+)
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_decoding import sources_of
 from vswitchctl.intent.rows import Part
@@ -51,7 +57,7 @@ from vswitchctl.topology.change_set import (
     source_changes,
 )
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
-from vswitchctl.topology.standalone_nodes import sources_at, standalone_nodes, with_standalone_nodes
+from vswitchctl.topology.standalone_nodes import select_node_sources, standalone_nodes, with_standalone_nodes
 
 
 @dataclass(frozen=True)
@@ -143,7 +149,7 @@ class WriteCommand(IntentCommand):
             request.check(before, change.change_set)
 
         past = self._replica.past(self._name)
-        generation = next_number(old_generation, past) if is_new else old_generation
+        generation = next_generation(old_generation, past) if is_new else old_generation
         rows, after = self._build_rows(change, old_rows, before)
         self.result = after = replace(after, generation=generation)
         self.revision = old_rows.columns["revision"] if old_rows is not None else 0
@@ -175,7 +181,7 @@ class WriteCommand(IntentCommand):
             and (standalone := standalone_nodes(topology, before.topology))
         ):
             topology = with_standalone_nodes(topology, before.topology)
-            sources = {**sources_at(frozenset(standalone), before.sources), **sources}
+            sources = {**select_node_sources(frozenset(standalone), before.sources), **sources}
         used_addresses = member_addresses(self._replica.tables, self._name)
         topology = with_chosen_addresses(topology, before.topology if before else None, used_addresses)
         change_set = document_change_set(
@@ -192,7 +198,7 @@ class WriteCommand(IntentCommand):
             raise unknown_topology(self._name)
         if not request.reads_members:
             return stored
-        return replace(stored, members=members(self._replica.tables).get(self._name, ()))
+        return replace(stored, members=read_members(self._replica.tables).get(self._name, ()))
 
     def _check_preconditions(
         self, change: ChangeSet, before: Stored | None, generation: int, waiting: Unconfirmed | None
@@ -240,7 +246,7 @@ class WriteCommand(IntentCommand):
             is_needed = self._request.reads_members
         else:
             is_needed = bool(changed_addresses(after.topology, before.topology if before else None))
-        return unchanged_members(self._replica.tables, self._name) if is_needed else ()
+        return guard_unchanged_members(self._replica.tables, self._name) if is_needed else ()
 
     def _confirmation_operations(self, waiting: Unconfirmed | None, old: int, new: int) -> list[Operation]:
         """Return the operations that start, extend or end the wait for the user's confirmation.
@@ -248,15 +254,15 @@ class WriteCommand(IntentCommand):
         `old` and `new` are the generation numbers before and after the write.
         """
         if self._confirm is not None and (waiting is not None or new != old):
-            return awaited(
+            return start_confirmation_operations(
                 waiting, Unconfirmed(self._name, new, old, datetime.now(UTC), self._host), self._confirm
             )
         if waiting is not None and self._confirm is None and self.is_document:
-            return settled(waiting, self._name)
+            return end_confirmation_operations(waiting, self._name)
         return []
 
     def _history_operations(
-        self, change: ChangeSet, before: Stored | None, after: Stored, past: Past | None
+        self, change: ChangeSet, before: Stored | None, after: Stored, past: StoredHistory | None
     ) -> list[Operation]:
         """Return the operations that record how to restore the previous generation."""
         # The undo patch for a single node omits the order of nodes and links, because that list is as large
@@ -280,7 +286,7 @@ class WriteCommand(IntentCommand):
             kind = "policy" if change.is_policy_only else "apply"
             text = entity_summary(change, before.topology) or text
         previous, patch = before.generation if before is not None else 0, undo_patch(old, new, ordered)
-        return added(
+        return add_generation_operations(
             Step(self._name, previous, after.generation, kind, text, self._host, self._user, patch), past
         )
 
@@ -300,7 +306,9 @@ def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
                 raise NotFound(f"topology '{topology.name}' has no {NOUNS[section]} named '{name}'", "")
 
 
-def _amend_history(change: ChangeSet, before: Stored, after: Stored, past: Past | None) -> list[Operation]:
+def _amend_history(
+    change: ChangeSet, before: Stored, after: Stored, past: StoredHistory | None
+) -> list[Operation]:
     """Return operations that update the latest undo patch after a write without a new generation.
 
     Such a write changes only the source locations or the order of names.
@@ -310,12 +318,12 @@ def _amend_history(change: ChangeSet, before: Stored, after: Stored, past: Past 
         return []
     # A node appears in this change set only if its interfaces were reordered.
     if not change.order and "nodes" not in change.entities:
-        return moved(past, undo_of_move(past.back(previous), change, before))
+        return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)
     sources = {
         path: line for path, line in {**flat_sources(before.sources), **change.sources}.items() if line
     }
-    return moved(past, difference(form_of(after.topology, sources), old))
+    return replace_patch_operations(past, create_patch(form_of(after.topology, sources), old))
 
 
 def unconfirmed_prefix(unconfirmed: bool) -> str:

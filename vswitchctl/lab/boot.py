@@ -19,17 +19,17 @@ from typing import Final
 
 from vswitchctl.drivers.syscalls import HOST_NAMESPACES, MS_PRIVATE, MS_REC, mount, unshare
 
-LOCK: Final = "running"
+LOCK_FILE: Final = "running"
 """The init process holds a lock on this file in the lab host's directory.
 
 F_GETLK returns the PID of the lock holder (see fcntl(2)). The kernel releases the lock when the process exits
 for any reason.
 """
 
-COPIED: Final = ("etc", "var")
+OVERLAY_DIRECTORIES: Final = ("etc", "var")
 """Each lab host gets a private copy-on-write view of these directories of the real host."""
 
-OWN: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
+EMPTY_DIRECTORIES: Final = ("var/lib/vswitchctl", "etc/vswitchctl")
 """These directories start empty, so a lab cannot see the real host's topologies, keys and settings."""
 
 
@@ -38,7 +38,7 @@ def main() -> None:
     unshare(HOST_NAMESPACES)
     if os.fork():
         os._exit(0)
-    _lock(directory / LOCK)
+    _lock(directory / LOCK_FILE)
     try:
         _set_up(directory)
     except OSError as error:
@@ -68,13 +68,13 @@ def _lock(path: Path) -> None:
 
 def _set_up(directory: Path) -> None:
     mount("none", "/", flags=MS_REC | MS_PRIVATE)  # Later mounts stay in this mount namespace.
-    for name in OWN:
+    for name in EMPTY_DIRECTORIES:
         empty_directory = directory / name
         empty_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         # An opaque directory hides the real host's files (see "whiteouts" in the kernel's
         # Documentation/filesystems/overlayfs.rst).
         os.setxattr(empty_directory, "trusted.overlay.opaque", b"y")
-    for name in COPIED:
+    for name in OVERLAY_DIRECTORIES:
         upper, work = directory / name, directory / f".{name}"
         mount("overlay", f"/{name}", "overlay", f"lowerdir=/{name},upperdir={upper},workdir={work}")
     mount("proc", "/proc", "proc")

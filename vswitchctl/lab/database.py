@@ -15,7 +15,7 @@ from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import make_private
 
-STATE: Final = Path("var/lib/vswitchctl")
+STATE_DIRECTORY: Final = Path("var/lib/vswitchctl")
 """This path is a lab host's `settings.state_dir`, relative to the root of the host's disk."""
 
 
@@ -42,15 +42,15 @@ def environment(plan: LabPlan, host: LabHost) -> dict[str, str]:
     return {"VSWITCHCTL_INTENT_REMOTE": ",".join(remotes), **peers}
 
 
-def certify(plan: LabPlan, authorities: Path, host: LabHost, machine: Machine) -> None:
+def issue_certificates(plan: LabPlan, authorities: Path, host: LabHost, machine: Machine) -> None:
     """Issue a lab host's missing certificates and write them to its disk. Raises UserError."""
-    from vswitchctl.pki.authority import init, issue, place
+    from vswitchctl.pki.authority import init, issue, write_certificate_files
     from vswitchctl.pki.directory import Directory
 
     if len(plan.hosts) == 1:
         return
-    make_private(machine.directory / STATE)
-    target = machine.directory / STATE / "pki"
+    make_private(machine.directory / STATE_DIRECTORY)
+    target = machine.directory / STATE_DIRECTORY / "pki"
     pairs = [(Directory(authorities), Directory(target))]
     if host in members(plan):
         pairs += [(authority.members, host_pki.members) for authority, host_pki in pairs]
@@ -58,12 +58,12 @@ def certify(plan: LabPlan, authorities: Path, host: LabHost, machine: Machine) -
         if not authority.ca.exists():
             init(authority)
         if not host_pki.certificate.exists():
-            place(host_pki.path, issue(authority, host.name, (host.management,)))
+            write_certificate_files(host_pki.path, issue(authority, host.name, (host.management,)))
         if host == members(plan)[0] and not host_pki.ca_key.exists():
             write_private(host_pki.ca_key, authority.ca_key.read_bytes())
 
 
-def founding(plan: LabPlan, host: LabHost, machine: Machine) -> tuple[str, ...]:
+def membership_command(plan: LabPlan, host: LabHost, machine: Machine) -> tuple[str, ...]:
     """Return the command with which a lab host creates or joins the database cluster.
 
     The result is empty if the host is already a member or is not meant to become a member. The first host
@@ -72,7 +72,7 @@ def founding(plan: LabPlan, host: LabHost, machine: Machine) -> tuple[str, ...]:
     from vswitchctl.drivers.processes.database_file import is_clustered
 
     first, *others = members(plan)
-    if len(plan.hosts) == 1 or is_clustered(machine.directory / STATE / "intent.db"):
+    if len(plan.hosts) == 1 or is_clustered(machine.directory / STATE_DIRECTORY / "intent.db"):
         return ()
     if host == first:
         return ("vswitchctl", "db", "init", host.management)

@@ -20,13 +20,13 @@ from vswitchctl.lab.machine import Machine
 NOT_FOUND: Final = 127
 """Like sh(1), this program uses this exit code if the command does not exist."""
 
-_LEFT_TO_IT: Final = (signal.SIGINT, signal.SIGQUIT)
+_IGNORED_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 """These signals are ignored while the command runs, as in system(3).
 
 The terminal also sends the signals to the command, which decides how to handle them.
 """
 
-_HANDED_ON: Final = (signal.SIGTERM, signal.SIGHUP)
+_FORWARDED_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP)
 
 
 def run_inside(machine: Machine, arguments: list[str], environment: Mapping[str, str]) -> int:
@@ -43,18 +43,18 @@ def run_inside(machine: Machine, arguments: list[str], environment: Mapping[str,
         os.chdir(working_directory)
     except OSError:
         os.chdir("/")
-    for number in _LEFT_TO_IT:
+    for number in _IGNORED_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     program = shutil.which(arguments[0], path=environment.get("PATH"))
     if program is None:
         print(f"{machine.name}: {arguments[0]}: command not found", file=sys.stderr)
         return NOT_FOUND
-    pid = os.posix_spawn(program, arguments, environment, setsigdef=_LEFT_TO_IT)
+    pid = os.posix_spawn(program, arguments, environment, setsigdef=_IGNORED_SIGNALS)
 
     def hand_on(number: int, _: FrameType | None) -> None:
         os.kill(pid, number)
 
-    for number in _HANDED_ON:
+    for number in _FORWARDED_SIGNALS:
         signal.signal(number, hand_on)
     code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     return code if code >= 0 else 128 - code

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from vswitchctl.drivers.processes.directory_lock import exclusive
+from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab import database, libvirt
 from vswitchctl.lab.machine import Machine
@@ -60,7 +60,7 @@ class Lab:
         try:
             return read_plan((self.directory / "plan.json").read_text())
         except FileNotFoundError:
-            raise self._absent() from None
+            raise self._not_found_error() from None
 
     @property
     def file(self) -> str:
@@ -73,7 +73,7 @@ class Lab:
         except NotFound:
             return ""
 
-    def _absent(self) -> NotFound:
+    def _not_found_error(self) -> NotFound:
         return NotFound(f"lab '{self.name}' does not exist", "to list the labs, run: vswitchctl lab status")
 
     def machine(self, host: LabHost) -> Machine:
@@ -121,12 +121,12 @@ class Lab:
         or None for a new lab.
         """
         make_private(LABS)
-        with exclusive(self.directory):
+        with lock_directory(self.directory):
             running = self.plan if (self.directory / "plan.json").exists() else None
             plan = planned(running)
             if plan != running:
                 write_private(self.directory / "plan.json", plan.to_json().encode())
-            self._complete(plan, report)
+            self._start_missing_parts(plan, report)
         return plan
 
     def fail(self, fault: LabFault) -> None:
@@ -148,10 +148,10 @@ class Lab:
 
     def heal(self, report: Report) -> None:
         """Repair all faults: restart stopped hosts and programs, and restore the broken links."""
-        with exclusive(self.directory):
-            self._complete(self.plan, report)
+        with lock_directory(self.directory):
+            self._start_missing_parts(self.plan, report)
 
-    def _complete(self, plan: LabPlan, report: Report) -> None:
+    def _start_missing_parts(self, plan: LabPlan, report: Report) -> None:
         """Start all parts of the lab that are not running.
 
         The hosts start in parallel, but the first host creates the database cluster before the other hosts
@@ -163,10 +163,10 @@ class Lab:
         underlay.mend()
         self._switches(plan).lay()
         for host in plan.hosts:
-            database.certify(plan, self.directory / "pki", host, self.machine(host))
-        _each(plan.hosts, lambda host: self._power_on(plan, host, report))
-        self._found(plan, plan.hosts[0], report)
-        _each(plan.hosts, lambda host: self._run_up(plan, host, report))
+            database.issue_certificates(plan, self.directory / "pki", host, self.machine(host))
+        _run_for_each_host(plan.hosts, lambda host: self._power_on(plan, host, report))
+        self._join_cluster(plan, plan.hosts[0], report)
+        _run_for_each_host(plan.hosts, lambda host: self._start_daemons(plan, host, report))
 
     def _power_on(self, plan: LabPlan, host: LabHost, report: Report) -> None:
         machine, hosts_lines = self.machine(host), [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
@@ -179,16 +179,16 @@ class Lab:
         self._underlay(plan).connect(host, machine)
         self._switches(plan).connect(host, machine)
 
-    def _found(self, plan: LabPlan, host: LabHost, report: Report) -> None:
+    def _join_cluster(self, plan: LabPlan, host: LabHost, report: Report) -> None:
         """Create or join the database cluster on `host`, if the plan lists the host as a member."""
-        command = database.founding(plan, host, self.machine(host))
+        command = database.membership_command(plan, host, self.machine(host))
         if command:
             report(host.name, " ".join(command))
             self._run(plan, host, command, report)
 
-    def _run_up(self, plan: LabPlan, host: LabHost, report: Report) -> None:
+    def _start_daemons(self, plan: LabPlan, host: LabHost, report: Report) -> None:
         machine = self.machine(host)
-        self._found(plan, host, report)
+        self._join_cluster(plan, host, report)
         if plan.libvirt and "libvirt" not in machine.processes():
             report(host.name, "libvirtd")
             self._run(plan, host, (*libvirt.START, libvirt.LISTEN), report)
@@ -196,7 +196,7 @@ class Lab:
             # This daemon is left over from an interrupted `vswitchctl up`, and cannot report that it is
             # ready.
             machine.kill("daemon")
-        if any(_dead(plan, self._host_view(host))):
+        if any(_find_host_faults(plan, self._host_view(host))):
             self._run(plan, host, ("vswitchctl", "up"), report)
 
     def _run(self, plan: LabPlan, host: LabHost, command: Sequence[str], report: Report) -> None:
@@ -238,7 +238,7 @@ class Lab:
         link_faults: tuple[LabFault, ...] = ()
         if self._underlay_machine.pid is not None:
             link_faults = (*self._underlay(plan).faults(), *self._switches(plan).faults())
-        faults = (*link_faults, *(fault for host in hosts for fault in _dead(plan, host)))
+        faults = (*link_faults, *(fault for host in hosts for fault in _find_host_faults(plan, host)))
         return LabView(name=self.name, file=plan.file, hosts=hosts, faults=faults)
 
     def _host_view(self, host: LabHost) -> LabHostView:
@@ -257,8 +257,8 @@ class Lab:
         Raises NotFound if the lab does not exist.
         """
         if not self.directory.is_dir():
-            raise self._absent()
-        with exclusive(self.directory):
+            raise self._not_found_error()
+        with lock_directory(self.directory):
             hosts = self.directory / "hosts"
             machines = [Machine(path) for path in (hosts.iterdir() if hosts.is_dir() else ())]
             for machine in (*machines, self._underlay_machine):
@@ -268,7 +268,7 @@ class Lab:
             LABS.rmdir()
 
 
-def _each(hosts: Sequence[LabHost], work: Callable[[LabHost], None]) -> None:
+def _run_for_each_host(hosts: Sequence[LabHost], work: Callable[[LabHost], None]) -> None:
     """Call `work` for all hosts in parallel, and wait for every call to finish.
 
     If any calls fail, the exception of the first failed host in `hosts` is raised.
@@ -287,7 +287,7 @@ def _add_lines(file: Path, lines: Sequence[str]) -> None:
         file.write_text(content + "".join(missing))
 
 
-def _dead(plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
+def _find_host_faults(plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
     """Yield a fault if the lab host is powered off, or else a fault for each stopped program."""
     if host.pid is None:
         yield LabFault(kind="host", hosts=(host.name,))

@@ -19,7 +19,7 @@ getaddrinfo(3)).
 
 # Authentication is disabled because only lab hosts can reach the management network, and root on one lab host
 # is already root on all lab hosts.
-_LIBVIRTD: Final = """\
+_LIBVIRTD_CONF: Final = """\
 host_uuid = "{uuid}"
 listen_tls = 0
 listen_tcp = 1
@@ -29,7 +29,7 @@ auth_unix_rw = "none"
 auth_unix_ro = "none"
 """
 
-QEMU: Final = """\
+QEMU_CONF: Final = """\
 security_driver = "none"
 user = "root"
 group = "root"
@@ -51,15 +51,15 @@ def files(name: str, address: str) -> dict[str, str]:
     """
     host_uuid = uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.{address}")
     return {
-        "etc/libvirt/libvirtd.conf": _LIBVIRTD.format(uuid=host_uuid, address=address),
-        "etc/libvirt/qemu.conf": QEMU,
+        "etc/libvirt/libvirtd.conf": _LIBVIRTD_CONF.format(uuid=host_uuid, address=address),
+        "etc/libvirt/qemu.conf": QEMU_CONF,
         "var/log/libvirt/libvirtd.log": "",  # libvirtd does not create its log directory.
         "var/lib/libvirt/boot/.keep": "",  # virt-install --cloud-init writes its seed into this directory.
-        "etc/passwd": _with(Path("/etc/passwd"), f"{_OWNER}:x:64055:64055::/:/bin/false"),
-        "etc/group": _with(Path("/etc/group"), f"{_OWNER}:x:64055:"),
+        "etc/passwd": _read_with_owner_entry(Path("/etc/passwd"), f"{_OWNER}:x:64055:64055::/:/bin/false"),
+        "etc/group": _read_with_owner_entry(Path("/etc/group"), f"{_OWNER}:x:64055:"),
     }
 
 
-def _with(path: Path, line: str) -> str:
+def _read_with_owner_entry(path: Path, line: str) -> str:
     text = path.read_text()
     return text if f"{_OWNER}:" in text else f"{text}{line}\n"

@@ -23,13 +23,13 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
 from vswitchctl.drivers.syscalls import HOST_NAMESPACES, setns
 from vswitchctl.errors import Conflict, NotFound, UserError
-from vswitchctl.lab.boot import COPIED, LOCK
+from vswitchctl.lab.boot import LOCK_FILE, OVERLAY_DIRECTORIES
 from vswitchctl.time_scale import scaled
 
-KILL_SECONDS: Final = scaled(30.0)
+KILL_TIMEOUT: Final = scaled(30.0)
 """The kernel has this many seconds to terminate all processes of a lab host."""
 
-REAP_SECONDS: Final = scaled(2.0)
+REAP_TIMEOUT: Final = scaled(2.0)
 """A terminated process is expected to be reaped within this many seconds."""
 
 _FLOCK: Final = struct.Struct("hhqqi")
@@ -51,7 +51,7 @@ DAEMONS: Final = {
 }
 
 
-class First(NamedTuple):
+class InitProcess(NamedTuple):
     """The init process of a lab host, as seen from the caller's PID namespace."""
 
     pid: int
@@ -89,7 +89,7 @@ class Machine:
         Raises Conflict if the init process is not visible in the caller's PID namespace.
         """
         try:
-            file = os.open(self.directory / LOCK, os.O_RDWR | os.O_CLOEXEC)
+            file = os.open(self.directory / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
         except FileNotFoundError:
             return None
         try:
@@ -107,7 +107,7 @@ class Machine:
         return int(holder)
 
     @contextmanager
-    def process(self) -> Iterator[First]:
+    def process(self) -> Iterator[InitProcess]:
         """Yield the lab host's init process. Raises NotFound if the host is powered off."""
         while (pid := self.pid) is not None:
             try:
@@ -118,13 +118,13 @@ class Machine:
                 # If the PID held the lock both before and after pidfd_open, the handle refers to the init
                 # process.
                 if self.pid == pid:
-                    yield First(pid, handle)
+                    yield InitProcess(pid, handle)
                     return
             finally:
                 os.close(handle)
-        raise self._off()
+        raise self._powered_off_error()
 
-    def _off(self) -> NotFound:
+    def _powered_off_error(self) -> NotFound:
         return NotFound(
             f"lab host '{self.name}' is powered off", "to power the host on again, run: vswitchctl lab heal"
         )
@@ -136,7 +136,7 @@ class Machine:
         """
         if self.pid is not None:
             return
-        for name in COPIED:
+        for name in OVERLAY_DIRECTORIES:
             (self.directory / name).mkdir(exist_ok=True)
             # overlayfs requires an empty work directory.
             shutil.rmtree(self.directory / f".{name}", ignore_errors=True)
@@ -144,7 +144,7 @@ class Machine:
         for path, text in files.items():
             (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / path).write_text(text)
-        (self.directory / LOCK).touch(0o600)
+        (self.directory / LOCK_FILE).touch(0o600)
         command = [sys.executable, "-Pm", "vswitchctl.lab.boot", str(self.directory)]
         result = subprocess.run(
             command,
@@ -170,12 +170,14 @@ class Machine:
             # The init process exits only after all other processes have been reaped. Processes that entered
             # the lab host from outside are reaped outside, which some containers never do. Zombies therefore
             # count as exited.
-            for seconds in (REAP_SECONDS, KILL_SECONDS):
-                if poll.poll(seconds * 1000) or not any(process.runs for process in _processes(init.pid)):
+            for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
+                if poll.poll(seconds * 1000) or not any(
+                    process.runs for process in _list_processes(init.pid)
+                ):
                     return
             raise UserError(
                 (
-                    f"lab host '{self.name}' still has processes {KILL_SECONDS:.0f} seconds after they were "
+                    f"lab host '{self.name}' still has processes {KILL_TIMEOUT:.0f} seconds after they were "
                     "killed"
                 ),
                 "run 'dmesg' to find out why the processes are blocked in the kernel",
@@ -187,7 +189,7 @@ class Machine:
         Raises UserError if the host's processes do not exit.
         """
         try:
-            file = os.open(self.directory / LOCK, os.O_RDWR | os.O_CLOEXEC)
+            file = os.open(self.directory / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
         except FileNotFoundError:
             return
         try:
@@ -198,7 +200,7 @@ class Machine:
                 with suppress(BlockingIOError):
                     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     break
-            (self.directory / LOCK).unlink()
+            (self.directory / LOCK_FILE).unlink()
         finally:
             os.close(file)
 
@@ -236,7 +238,7 @@ class Machine:
         """
         pid = self.pid
         if pid is None:
-            raise self._off()
+            raise self._powered_off_error()
         return Path(f"/proc/{pid}/root{inside}")
 
     def processes(self) -> dict[str, int]:
@@ -248,7 +250,7 @@ class Machine:
         inner_pids = (
             (name, read_pid(daemon.pidfile, daemon.program, root)) for name, daemon in DAEMONS.items()
         )
-        outer_pids = {process.inside: process.pid for process in _processes(pid)}
+        outer_pids = {process.inside: process.pid for process in _list_processes(pid)}
         return {name: outer_pids[inner_pid] for name, inner_pid in inner_pids if inner_pid in outer_pids}
 
     def kill(self, daemon: str) -> None:
@@ -259,7 +261,7 @@ class Machine:
                 try:
                     if self.processes().get(daemon) == pid:
                         signal.pidfd_send_signal(handle, signal.SIGKILL)
-                        wait_exit(pid, KILL_SECONDS)
+                        wait_exit(pid, KILL_TIMEOUT)
                         return
                 finally:
                     os.close(handle)
@@ -269,7 +271,7 @@ class Machine:
         )
 
 
-def _processes(first: int) -> Iterator[_Process]:
+def _list_processes(first: int) -> Iterator[_Process]:
     """Yield all other processes in the PID namespace of the init process whose PID is `first`."""
     with suppress(FileNotFoundError, ProcessLookupError):
         namespace_inode = Path(f"/proc/{first}/ns/pid").stat().st_ino
@@ -279,10 +281,10 @@ def _processes(first: int) -> Iterator[_Process]:
                 # process belongs to no lab host, so it can be skipped.
                 with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
                     if (entry / "ns" / "pid").stat().st_ino == namespace_inode:
-                        yield _process(int(entry.name), (entry / "status").read_text())
+                        yield _parse_process_status(int(entry.name), (entry / "status").read_text())
 
 
-def _process(pid: int, status: str) -> _Process:
+def _parse_process_status(pid: int, status: str) -> _Process:
     """Parse `status`, which is the content of /proc/PID/status (see proc(5))."""
     values = dict(line.split(":", 1) for line in status.splitlines())
     return _Process(pid, int(values["NSpid"].split()[-1]), values["State"].split()[0] not in ("Z", "X"))

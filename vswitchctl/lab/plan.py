@@ -40,16 +40,16 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
 UNDERLAY_DEVICE: Final = "eth1"
 """A lab host's underlay device has this name, unless the topology file sets another name."""
 
-LONE_HOST: Final = "hv1"
+DEFAULT_HOST_NAME: Final = "hv1"
 """If the topology file declares no hosts, the lab has a single host with this name."""
 
-MANAGEMENT: Final = ("169.254.0.0/16", "198.18.0.0/15", "100.64.0.0/10")
+MANAGEMENT_SUBNETS: Final = ("169.254.0.0/16", "198.18.0.0/15", "100.64.0.0/10")
 """The management network uses the first of these subnets that the hosts do not already use.
 
 The subnets are reserved by RFC 3927, RFC 2544 and RFC 6598.
 """
 
-SPARE_PREFIX: Final = {4: 24, 6: 64}
+DEFAULT_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
 """These are the default prefix lengths, by IP version, for host addresses without a prefix.
 
 The prefix is shortened until all such addresses are in one subnet.
@@ -131,7 +131,7 @@ def read_plan(text: str) -> LabPlan:
     switches = tuple(tuple((host, device) for host, device in switch) for switch in data.pop("switches", ()))
     plan = LabPlan(hosts=tuple(hosts), segments=segments, switches=switches, **{"members": (), **data})
     names = [host.name for host in plan.hosts]
-    return replace(plan, members=tuple(data.get("members") or _members(names, ())))
+    return replace(plan, members=tuple(data.get("members") or _choose_members(names, ())))
 
 
 def plan_lab(
@@ -145,7 +145,7 @@ def plan_lab(
     Raises UserError if no subnet is free for the management network, or if the running lab cannot be changed
     to match the topology.
     """
-    given = topology.hosts or {LONE_HOST: Host()}
+    given = topology.hosts or {DEFAULT_HOST_NAME: Host()}
     running_hosts = [host.name for host in running.hosts] if running is not None else []
     declared = {**{host: given[host] for host in running_hosts if host in given}, **given}
     addresses = _with_prefixes(declared)
@@ -169,16 +169,16 @@ def plan_lab(
         for number, (host, given) in enumerate(declared.items(), 1)
     )
     new_hosts = [host for host in declared if host not in running_hosts]
-    members = _members(new_hosts, running.members if running is not None else ())
+    members = _choose_members(new_hosts, running.members if running is not None else ())
     switches = physical_switches(topology, {host.name: host.device for host in hosts})
-    segments = _segments(subnets, hosts)
+    segments = _plan_segments(subnets, hosts)
     plan = LabPlan(name, file, libvirt, hosts, segments, management.prefixlen, members, switches)
     if running is not None:
-        _refuse_changes(running, plan)
+        _check_only_hosts_added(running, plan)
     return plan
 
 
-def _members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, ...]:
+def _choose_members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, ...]:
     """Choose the one, three or five hosts that run a server of the intent database.
 
     Three members survive the loss of one host, and five members survive the loss of two hosts. A running host
@@ -188,7 +188,7 @@ def _members(new: Sequence[str], running: tuple[str, ...]) -> tuple[str, ...]:
     return candidates[: max(count for count in (1, 3, 5) if count <= max(len(candidates), 1))]
 
 
-def _refuse_changes(running: LabPlan, plan: LabPlan) -> None:
+def _check_only_hosts_added(running: LabPlan, plan: LabPlan) -> None:
     """Raise UserError if `plan` changes the running lab in any way other than adding hosts."""
     recreate_hint = f"run 'vswitchctl lab down {running.name}' and then 'vswitchctl lab up'"
     hosts = {host.name: host for host in plan.hosts}
@@ -238,16 +238,16 @@ def _with_prefixes(hosts: dict[str, Host]) -> dict[str, str]:
     """
     addresses = {name: host.address for name, host in hosts.items() if host.address is not None}
     bare = [ip_address(text) for text in addresses.values() if "/" not in text]
-    prefixes = {version: _common(version, bare) for version in (4, 6)}
+    prefixes = {version: _common_prefix_length(version, bare) for version in (4, 6)}
     return {
         name: text if "/" in text else f"{text}/{prefixes[ip_address(text).version]}"
         for name, text in addresses.items()
     }
 
 
-def _common(version: int, addresses: Iterable[_Address]) -> int:
+def _common_prefix_length(version: int, addresses: Iterable[_Address]) -> int:
     matching_addresses = [address for address in addresses if address.version == version]
-    prefix = SPARE_PREFIX[version]
+    prefix = DEFAULT_PREFIX_LENGTHS[version]
     while len({ip_network((address, prefix), strict=False) for address in matching_addresses}) > 1:
         prefix -= 1
     return prefix
@@ -258,7 +258,7 @@ def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any
     used_subnets += [
         ip_network(route.to) for host in hosts.values() for route in host.routes if route.to[-2:] != "/0"
     ]
-    for text in MANAGEMENT:
+    for text in MANAGEMENT_SUBNETS:
         network = ip_network(text)
         if not any(network.version == subnet.version and network.overlaps(subnet) for subnet in used_subnets):
             return network
@@ -269,22 +269,22 @@ def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any
         ),
         (
             "change the addresses and routes of the hosts, so that one of these subnets is free for the "
-            f"management network: {', '.join(MANAGEMENT)}"
+            f"management network: {', '.join(MANAGEMENT_SUBNETS)}"
         ),
     )
 
 
-def _segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tuple[str, ...], ...]:
+def _plan_segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tuple[str, ...], ...]:
     """Return the gateway addresses for the underlay bridge of each subnet.
 
     If the next hop of a host's route is not a lab host, the underlay acts as the router with that address.
     """
     host_addresses = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
     hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in host_addresses)
-    return tuple(tuple(_inside(hops, subnet)) for subnet in subnets) or ((),)
+    return tuple(tuple(_gateways_in_subnet(hops, subnet)) for subnet in subnets) or ((),)
 
 
-def _inside(hops: Iterable[str], subnet: str) -> Iterator[str]:
+def _gateways_in_subnet(hops: Iterable[str], subnet: str) -> Iterator[str]:
     network = ip_network(subnet)
     for hop in hops:
         if ip_address(hop) in network:

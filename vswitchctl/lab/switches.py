@@ -17,7 +17,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.lab.views import LabFault
-from vswitchctl.lab.wiring import lay_bridge, network_of, within
+from vswitchctl.lab.wiring import ensure_bridge, open_network_namespace, run_in_namespace
 
 
 class Switches:
@@ -28,29 +28,31 @@ class Switches:
 
     def lay(self) -> None:
         """Create the missing switches, and reconnect every unplugged uplink."""
-        within(self._machine, self._lay)
+        run_in_namespace(self._machine, self._create_switches)
 
-    def _lay(self) -> None:
+    def _create_switches(self) -> None:
         with IPRoute() as links:
             for number in range(len(self._plan.switches)):
-                lay_bridge(links, _switch(number), ())
+                ensure_bridge(links, _switch_name(number), ())
         for host in self._plan.hosts:
             for port, switch, _ in self._ports(host):
-                _plug(port, switch)
+                _plug_port(port, switch)
 
     def connect(self, host: LabHost, machine: Machine) -> None:
         """Connect the uplinks of a lab host to their switches."""
         for port, switch, device in self._ports(host):
-            if within(machine, partial(_lacks, device)):
-                within(self._machine, partial(_remove, port))
-                with network_of(self._machine) as underlay_namespace:
-                    within(machine, partial(_make, device, port, host.mtu, underlay_namespace))
-            within(self._machine, partial(_plug, port, switch))
+            if run_in_namespace(machine, partial(_is_device_missing, device)):
+                run_in_namespace(self._machine, partial(_delete_port, port))
+                with open_network_namespace(self._machine) as underlay_namespace:
+                    run_in_namespace(
+                        machine, partial(_create_veth_pair, device, port, host.mtu, underlay_namespace)
+                    )
+            run_in_namespace(self._machine, partial(_plug_port, port, switch))
 
     def _ports(self, host: LabHost) -> Iterator[tuple[str, str, str]]:
         """Yield (port name, switch name, host device) for each uplink of a lab host."""
         uplinks = (
-            (_switch(number), device)
+            (_switch_name(number), device)
             for number, switch in enumerate(self._plan.switches)
             for name, device in switch
             if name == host.name
@@ -66,19 +68,19 @@ class Switches:
                 f"host '{host.name}' has no uplink to a LAN that connects several hosts",
                 "check the uplinks in the topology file",
             )
-        within(self._machine, partial(_pull, ports))
+        run_in_namespace(self._machine, partial(_unplug_ports, ports))
 
     def faults(self) -> tuple[LabFault, ...]:
         """Return a fault for each lab host that has an unplugged uplink.
 
         Raises NotFound if the underlay container is not running.
         """
-        down = within(self._machine, _down) if self._plan.switches else frozenset()
+        down = run_in_namespace(self._machine, _list_down_devices) if self._plan.switches else frozenset()
         hosts = (host for host in self._plan.hosts if any(port in down for port, _, _ in self._ports(host)))
         return tuple(LabFault(kind="uplink", hosts=(host.name,)) for host in hosts)
 
 
-def _switch(number: int) -> str:
+def _switch_name(number: int) -> str:
     return f"switch{number}"
 
 
@@ -87,18 +89,18 @@ def _index(links: IPRoute, name: str) -> int:
     return int(index)
 
 
-def _lacks(device: str) -> bool:
+def _is_device_missing(device: str) -> bool:
     with IPRoute() as links:
         return not links.link_lookup(ifname=device)
 
 
-def _remove(port: str) -> None:
+def _delete_port(port: str) -> None:
     with IPRoute() as links:
         for index in links.link_lookup(ifname=port):
             links.link("del", index=index)
 
 
-def _make(device: str, port: str, mtu: int, far: int) -> None:
+def _create_veth_pair(device: str, port: str, mtu: int, far: int) -> None:
     with IPRoute() as links:
         links.link(
             "add", ifname=device, kind="veth", mtu=mtu, peer={"ifname": port, "net_ns_fd": far, "mtu": mtu}
@@ -106,7 +108,7 @@ def _make(device: str, port: str, mtu: int, far: int) -> None:
         links.link("set", index=_index(links, device), state="up")
 
 
-def _plug(port: str, switch: str) -> None:
+def _plug_port(port: str, switch: str) -> None:
     with IPRoute() as links:
         # The port does not exist while its lab host is powered off.
         for index in links.link_lookup(ifname=port):
@@ -117,12 +119,12 @@ def _plug(port: str, switch: str) -> None:
                 kernel.set_tx_checksum(any_socket.fileno(), port, False)
 
 
-def _pull(ports: Sequence[str]) -> None:
+def _unplug_ports(ports: Sequence[str]) -> None:
     with IPRoute() as links:
         for port in ports:
             links.link("set", index=_index(links, port), state="down")
 
 
-def _down() -> frozenset[str]:
+def _list_down_devices() -> frozenset[str]:
     with IPRoute() as links:
         return frozenset(link.get("ifname") for link in links.get_links() if not link["flags"] & IFF_UP)

@@ -38,13 +38,13 @@ WIRES: Final[tuple[Wire, ...]] = ("link", "mgmt")
 
 MANAGEMENT_BRIDGE, MANAGEMENT_MTU = "mgmt", 1500
 PING_GROUPS: Final = Path("/proc/sys/net/ipv4/ping_group_range")
-ADDRESSES_OF_THE_KERNEL: Final = Path("/proc/sys/net/ipv6/conf/default/addr_gen_mode")
+IPV6_ADDR_GEN_MODE: Final = Path("/proc/sys/net/ipv6/conf/default/addr_gen_mode")
 
 NFPROTO_BRIDGE, NF_DROP, NF_ACCEPT = 7, 0, 1
 META_OIFNAME, NETWORK_HEADER = 7, 1
 """These netfilter constants come from linux/netfilter.h and linux/netfilter/nf_tables.h."""
 
-SOURCE_AT: Final = {4: 12, 16: 8}
+SOURCE_ADDRESS_OFFSETS: Final = {4: 12, 16: 8}
 """This table maps an address length in bytes to the offset of the source address in the IP header.
 
 The offsets come from RFC 791 (IPv4) and RFC 8200 (IPv6).
@@ -56,7 +56,7 @@ IFNAMSIZ: Final = 16
 T = TypeVar("T")
 
 
-def within(machine: Machine, work: Callable[[], T]) -> T:
+def run_in_namespace(machine: Machine, work: Callable[[], T]) -> T:
     """Call `work` in a container's network namespace. Raises NotFound if the container is stopped."""
     with machine.process() as init:
 
@@ -68,9 +68,11 @@ def within(machine: Machine, work: Callable[[], T]) -> T:
 
 
 @contextmanager
-def network_of(machine: Machine) -> Iterator[int]:
+def open_network_namespace(machine: Machine) -> Iterator[int]:
     """Yield a file descriptor for a container's network namespace. Raises NotFound."""
-    descriptor = within(machine, lambda: os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC))
+    descriptor = run_in_namespace(
+        machine, lambda: os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    )
     try:
         yield descriptor
     finally:
@@ -85,26 +87,26 @@ class Underlay:
 
     def lay(self) -> None:
         """Create the bridges of the underlay and the management network, and enable routing."""
-        within(self._machine, self._lay)
+        run_in_namespace(self._machine, self._create_bridges)
 
-    def _lay(self) -> None:
-        if ADDRESSES_OF_THE_KERNEL.exists():
+    def _create_bridges(self) -> None:
+        if IPV6_ADDR_GEN_MODE.exists():
             # Mode 1 disables IPv6 link-local addresses, so that the underlay sends no packets of its own.
-            ADDRESSES_OF_THE_KERNEL.write_text("1")
-        kernel.forward()
+            IPV6_ADDR_GEN_MODE.write_text("1")
+        kernel.enable_forwarding()
         with IPRoute() as links:
             for number, gateways in enumerate(self._plan.segments):
-                lay_bridge(links, _segment(number), gateways)
-            lay_bridge(links, MANAGEMENT_BRIDGE, ())
+                ensure_bridge(links, _bridge_name(number), gateways)
+            ensure_bridge(links, MANAGEMENT_BRIDGE, ())
 
     def connect(self, host: LabHost, machine: Machine) -> None:
         """Connect a lab host to the underlay and the management network, and set its addresses."""
-        if within(machine, partial(_unconnected, host)):
-            within(self._machine, partial(_unplug, host))
-            with network_of(self._machine) as underlay:
-                within(machine, partial(_connect, host, underlay))
-        within(machine, partial(_configure, host, self._plan.management_prefix))
-        within(self._machine, partial(_plug, host))
+        if run_in_namespace(machine, partial(_lacks_links, host)):
+            run_in_namespace(self._machine, partial(_delete_leftover_ports, host))
+            with open_network_namespace(self._machine) as underlay:
+                run_in_namespace(machine, partial(_connect, host, underlay))
+        run_in_namespace(machine, partial(_configure, host, self._plan.management_prefix))
+        run_in_namespace(self._machine, partial(_plug, host))
 
     def fail(self, fault: LabFault) -> None:
         """Inject a link fault.
@@ -115,19 +117,19 @@ class Underlay:
         """
         hosts = [self._plan.host(name) for name in fault.hosts]
         if len(hosts) == 1:
-            within(self._machine, partial(_pull, fault.kind, hosts[0]))
+            run_in_namespace(self._machine, partial(_set_link_down, fault.kind, hosts[0]))
         else:
-            within(self._machine, partial(_cut, fault.kind, *hosts))
+            run_in_namespace(self._machine, partial(_block_traffic, fault.kind, *hosts))
 
     def mend(self) -> None:
         """Reconnect all unplugged links, and delete all rules that block traffic between lab hosts."""
-        within(self._machine, self._mend)
+        run_in_namespace(self._machine, self._repair_links)
 
-    def _mend(self) -> None:
+    def _repair_links(self) -> None:
         for host in self._plan.hosts:
             _plug(host)
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
-            for table in _cuts(rules):
+            for table in _list_blocking_tables(rules):
                 rules.table("del", name=table)
 
     def faults(self) -> tuple[LabFault, ...]:
@@ -135,29 +137,29 @@ class Underlay:
 
         Raises NotFound if the underlay container is not running.
         """
-        return within(self._machine, self._faults)
+        return run_in_namespace(self._machine, self._faults)
 
     def _faults(self) -> tuple[LabFault, ...]:
         names = {host.number: host.name for host in self._plan.hosts}
-        ports = {_port(wire, host): (wire, host.name) for host in self._plan.hosts for wire in WIRES}
+        ports = {_port_name(wire, host): (wire, host.name) for host in self._plan.hosts for wire in WIRES}
         with IPRoute() as links:
             down = {link.get("ifname") for link in links.get_links() if not link["flags"] & IFF_UP}
         unplugged = [
             LabFault(kind=wire, hosts=(name,)) for port, (wire, name) in ports.items() if port in down
         ]
         with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
-            cuts = [table.split("-") for table in _cuts(rules)]
+            cuts = [table.split("-") for table in _list_blocking_tables(rules)]
         return (
             *unplugged,
             *(LabFault(kind=kind, hosts=(names[int(a)], names[int(b)])) for kind, a, b in cuts),
         )
 
 
-def _segment(number: int) -> str:
+def _bridge_name(number: int) -> str:
     return f"underlay{number}"
 
 
-def _port(wire: Wire, host: LabHost) -> str:
+def _port_name(wire: Wire, host: LabHost) -> str:
     """Return the name of the underlay's port for a link of a lab host.
 
     The name contains the host's number, because a host name may be too long for a device name.
@@ -169,9 +171,9 @@ def _devices(host: LabHost) -> dict[Wire, str]:
     return {"link": host.device, "mgmt": host.management_device}
 
 
-def _pull(wire: Wire, host: LabHost) -> None:
+def _set_link_down(wire: Wire, host: LabHost) -> None:
     with IPRoute() as links:
-        links.link("set", index=_index(links, _port(wire, host)), state="down")
+        links.link("set", index=_index(links, _port_name(wire, host)), state="down")
 
 
 def _index(links: IPRoute, name: str) -> int:
@@ -179,7 +181,7 @@ def _index(links: IPRoute, name: str) -> int:
     return int(index)
 
 
-def lay_bridge(links: IPRoute, name: str, addresses: Sequence[str]) -> None:
+def ensure_bridge(links: IPRoute, name: str, addresses: Sequence[str]) -> None:
     """Create a Linux bridge if it is missing, set the bridge up and assign its addresses."""
     if not links.link_lookup(ifname=name):
         links.link("add", ifname=name, kind="bridge", br_stp_state=0, br_mcast_snooping=0)
@@ -189,16 +191,16 @@ def lay_bridge(links: IPRoute, name: str, addresses: Sequence[str]) -> None:
         links.addr("replace", index=index, address=address)
 
 
-def _unconnected(host: LabHost) -> bool:
+def _lacks_links(host: LabHost) -> bool:
     with IPRoute() as links:
         return not all(links.link_lookup(ifname=device) for device in _devices(host).values())
 
 
-def _unplug(host: LabHost) -> None:
+def _delete_leftover_ports(host: LabHost) -> None:
     """Delete the leftover veth devices of a stopped lab host, which the kernel deletes with a delay."""
     with IPRoute() as links:
         for wire in WIRES:
-            for index in links.link_lookup(ifname=_port(wire, host)):
+            for index in links.link_lookup(ifname=_port_name(wire, host)):
                 try:
                     links.link("del", index=index)
                 except NetlinkError as error:
@@ -213,7 +215,7 @@ def _connect(host: LabHost, underlay: int) -> None:
                 # Delete the old veth device, because its peer no longer exists.
                 links.link("del", index=index)
             mtu = host.mtu if wire == "link" else MANAGEMENT_MTU
-            peer = {"ifname": _port(wire, host), "net_ns_fd": underlay, "mtu": mtu}
+            peer = {"ifname": _port_name(wire, host), "net_ns_fd": underlay, "mtu": mtu}
             links.link("add", ifname=device, kind="veth", mtu=mtu, peer=peer)
 
 
@@ -236,15 +238,15 @@ def _configure(host: LabHost, management_prefix: int) -> None:
 
 
 def _plug(host: LabHost) -> None:
-    bridges: dict[Wire, str] = {"link": _segment(host.segment), "mgmt": MANAGEMENT_BRIDGE}
+    bridges: dict[Wire, str] = {"link": _bridge_name(host.segment), "mgmt": MANAGEMENT_BRIDGE}
     with IPRoute() as links:
         for wire, bridge in bridges.items():
             # The port does not exist while its lab host is powered off.
-            for port in links.link_lookup(ifname=_port(wire, host)):
+            for port in links.link_lookup(ifname=_port_name(wire, host)):
                 links.link("set", index=port, master=_index(links, bridge), state="up")
 
 
-def _cut(wire: Wire, a: LabHost, b: LabHost) -> None:
+def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
     """Drop the packets between two lab hosts.
 
     Each fault has its own nftables table, whose name identifies the network and the two hosts.
@@ -252,24 +254,30 @@ def _cut(wire: Wire, a: LabHost, b: LabHost) -> None:
     first, second = sorted((a, b), key=lambda host: host.number)
     table = f"{wire}-{first.number}-{second.number}"
     with NFTables(nfgen_family=NFPROTO_BRIDGE) as rules:
-        if table in _cuts(rules):
+        if table in _list_blocking_tables(rules):
             return
         rules.table("add", name=table)
         # The postrouting hook sees both bridged frames and frames from the underlay's router.
         rules.chain("add", table=table, name="out", hook="postrouting", type="filter", policy=NF_ACCEPT)
-        for source, to in ((_source(wire, a), b), (_source(wire, b), a)):
-            out = _matches("meta", {"key": META_OIFNAME}, _port(wire, to).encode().ljust(IFNAMSIZ, b"\0"))
+        for source, to in ((_source_address(wire, a), b), (_source_address(wire, b), a)):
+            out = _match_expressions(
+                "meta", {"key": META_OIFNAME}, _port_name(wire, to).encode().ljust(IFNAMSIZ, b"\0")
+            )
             packed = ip_address(source).packed
-            source_field = {"base": NETWORK_HEADER, "offset": SOURCE_AT[len(packed)], "len": len(packed)}
+            source_field = {
+                "base": NETWORK_HEADER,
+                "offset": SOURCE_ADDRESS_OFFSETS[len(packed)],
+                "len": len(packed),
+            }
             rules.rule(
                 "add",
                 table=table,
                 chain="out",
-                expressions=(out, _matches("payload", source_field, packed), verdict(NF_DROP)),
+                expressions=(out, _match_expressions("payload", source_field, packed), verdict(NF_DROP)),
             )
 
 
-def _source(wire: Wire, host: LabHost) -> str:
+def _source_address(wire: Wire, host: LabHost) -> str:
     """Return the source address that a lab host uses on the link `wire`."""
     address = host.management if wire == "mgmt" else host.ip
     if address is None:
@@ -280,12 +288,12 @@ def _source(wire: Wire, host: LabHost) -> str:
     return address
 
 
-def _matches(what: str, which: dict[str, int], value: bytes) -> list[Any]:
+def _match_expressions(what: str, which: dict[str, int], value: bytes) -> list[Any]:
     """Return two nftables expressions that load a field into a register and compare it with `value`."""
     load = genex(what, {**which, "dreg": Regs.NFT_REG_1})
     data = {"attrs": [("NFTA_DATA_VALUE", value)]}
     return [load, genex("cmp", {"sreg": Regs.NFT_REG_1, "op": Cmp.NFT_CMP_EQ, "data": data})]
 
 
-def _cuts(rules: NFTables) -> list[str]:
+def _list_blocking_tables(rules: NFTables) -> list[str]:
     return [str(table.get("name")) for table in rules.get_tables()]

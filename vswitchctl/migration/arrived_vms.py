@@ -17,11 +17,11 @@ from openflow_apps.switching.learning import announcement
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.learning import learn_limit
-from vswitchctl.drivers.conntrack.select import REFRESH
+from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.logs import about
 from vswitchctl.migration.state_machine import Guest, GuestState
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import links_of, split_end
@@ -35,9 +35,9 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 LOG = logging.getLogger(__name__)
 
-MACS = "/api/v1/macs"
+MACS_ROUTE = "/api/v1/macs"
 
-HERE = (GuestState.RUNNING, GuestState.COMING)
+ANNOUNCED_STATES = (GuestState.RUNNING, GuestState.COMING)
 """The states in which a VM is announced after its handover to this host.
 
 The VM is announced even while it is still paused. Until the announcement, physical switches send the VM's
@@ -49,7 +49,7 @@ _Key = tuple[str, str]
 
 
 @dataclass(slots=True)
-class _Behind:
+class _LearnedMacs:
     """The MAC addresses that the source host has learned on the ports of a migrating VM.
 
     `macs` is keyed by interface. `read` is the time.monotonic() value at which the addresses were fetched.
@@ -70,7 +70,7 @@ class ArrivedVms:
     host: str
     loop: LoopHandle
     peers: Peers
-    _behind: dict[_Key, _Behind] = field(default_factory=dict)
+    _behind: dict[_Key, _LearnedMacs] = field(default_factory=dict)
     _known: set[_Key] | None = None
 
     @property
@@ -88,23 +88,23 @@ class ArrivedVms:
             if guest.at != self.host:
                 self._known.discard(key)
                 if stored is not None and guest.state in (GuestState.COMING, GuestState.RUNNING):
-                    self._look_behind(guest, stored)
+                    self._fetch_learned_macs(guest, stored)
                 else:
                     self._behind.pop(key, None)
-            elif stored and guest.ported and guest.state in HERE and key not in self._known:
+            elif stored and guest.ported and guest.state in ANNOUNCED_STATES and key not in self._known:
                 self._known.add(key)
                 announced[key] = self._announce(guest, stored)
         return announced
 
-    def _look_behind(self, guest: Guest, stored: Stored) -> None:
+    def _fetch_learned_macs(self, guest: Guest, stored: Stored) -> None:
         """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""
-        learn_limits = {end: learn_limit(stored.topology, end) for end in _ends(guest, stored)}
+        learn_limits = {end: learn_limit(stored.topology, end) for end in _vm_interfaces(guest, stored)}
         cached, now = self._behind.get(_key(guest)), time.monotonic()
-        if not any(learn_limits.values()) or (cached is not None and now - cached.read < REFRESH):
+        if not any(learn_limits.values()) or (cached is not None and now - cached.read < REFRESH_INTERVAL):
             return
         query = (("topology", guest.topology), ("kind", "learned"))
         try:
-            lines = self.peers.ask(guest.at, Question(MACS, query)).lines()
+            lines = self.peers.ask(guest.at, PeerRequest(MACS_ROUTE, query)).lines()
             views = [MacView.model_validate_json(line) for line in lines]
             learned = [(view.port, mac_number(view.mac)) for view in views]
         except (VswitchctlError, ValueError) as error:
@@ -120,7 +120,7 @@ class ArrivedVms:
             end: [mac for port, mac in learned if port == end and mac >> 48 == 0][:limit]
             for end, limit in learn_limits.items()
         }
-        self._behind[_key(guest)] = _Behind(macs, now)
+        self._behind[_key(guest)] = _LearnedMacs(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
         """Send the RARP frames of a VM, and return the number of learned MAC addresses among them.
@@ -128,7 +128,7 @@ class ArrivedVms:
         The frames can be sent at once, because the VM's ports accept frames even before the VM runs on this
         host.
         """
-        learned_macs = self._behind.pop(_key(guest), _Behind({}, 0.0)).macs
+        learned_macs = self._behind.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
         announce_now(self.loop, self._build_frames(guest, stored, learned_macs))
         return sum(map(len, learned_macs.values()))
 
@@ -153,5 +153,5 @@ def _key(guest: Guest) -> _Key:
     return guest.topology, guest.node
 
 
-def _ends(guest: Guest, stored: Stored) -> Iterator[str]:
+def _vm_interfaces(guest: Guest, stored: Stored) -> Iterator[str]:
     return (end for end in stored.topology.endpoints() if split_end(end)[0] == guest.node)

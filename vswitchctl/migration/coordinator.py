@@ -11,18 +11,18 @@ import threading
 from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 
-from vswitchctl.drivers.conntrack.select import REFRESH
+from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import same
 from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.departed_vms import MEASURED_SECONDS
-from vswitchctl.migration.history import MigrationHistory, port_flows
+from vswitchctl.migration.history import MigrationHistory, count_port_flows
 from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import LostHosts
-from vswitchctl.migration.namespaces import namespaces
+from vswitchctl.migration.namespaces import migrating_namespaces
 from vswitchctl.migration.state_machine import Guest, desired_reports
-from vswitchctl.migration.vm_states import Machines
+from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.reconcile.handle import LoopHandle
@@ -30,7 +30,7 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
-SEND_SECONDS = scaled(10.0)
+HANDOVER_TIMEOUT = scaled(10.0)
 """The seconds that a caller waits for the database to accept the handover of a namespace."""
 
 _Keys = Set[tuple[str, str]]
@@ -53,11 +53,11 @@ class MigrationCoordinator(Watcher):
     lost_hosts: LostHosts
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
-    _machines: Machines = field(init=False)
+    _machines: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
     def __post_init__(self) -> None:
-        self._machines = Machines(self.host)
+        self._machines = VmStateReader(self.host)
         self._worker = Worker("checks of migrating VMs", self._look)
 
     def start(self) -> None:
@@ -74,7 +74,7 @@ class MigrationCoordinator(Watcher):
         with self._handed:
             self._sent[key] = to
             self.wake()
-            if not self._handed.wait_for(lambda: key not in self._sent, SEND_SECONDS):
+            if not self._handed.wait_for(lambda: key not in self._sent, HANDOVER_TIMEOUT):
                 del self._sent[key]
                 raise Unreachable("the intent database does not reply", "try again")
 
@@ -121,7 +121,7 @@ class MigrationCoordinator(Watcher):
         self.migrations.update(guests, reports.moves, expected, self._flows)
         if self.migrations.waiting or self.lost_hosts.waiting:
             return MEASURED_SECONDS
-        return REFRESH if self.arrived_vms.waiting else None
+        return REFRESH_INTERVAL if self.arrived_vms.waiting else None
 
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """Return the VMs in multi-host topologies that are relevant to this host."""
@@ -152,7 +152,7 @@ class MigrationCoordinator(Watcher):
         last_pass = self.loop.snapshot().last_pass
         ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
         links_with_ports = {spec.owner for key, spec in last_pass.desired.ovs.ports.items() if key in ports}
-        return namespaces(
+        return migrating_namespaces(
             self.host, sent, moves, coming, self.store.documents(), self.store.read(), links_with_ports
         )
 
@@ -160,7 +160,7 @@ class MigrationCoordinator(Watcher):
         """Count the OpenFlow flows that belong to the ports of a VM or namespace."""
         last_pass = self.loop.snapshot().last_pass
         topology = self.store.read()[guest.topology].topology
-        return port_flows(topology, guest.node, last_pass.desired.flows.values())
+        return count_port_flows(topology, guest.node, last_pass.desired.flows.values())
 
 
 def _ports(done: Pass) -> tuple[object, ...]:

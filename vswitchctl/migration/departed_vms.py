@@ -55,13 +55,13 @@ class OutgoingMigrations:
         self._handover = handover
         self._paused = paused
         self._ways: dict[tuple[str, str], _OutgoingMigration] = {}
-        self._ran: dict[tuple[str, str], float] = {}
-        self._gone: list[_OutgoingMigration] = []
+        self._last_seen_running: dict[tuple[str, str], float] = {}
+        self._awaiting_downtime: list[_OutgoingMigration] = []
 
     @property
     def waiting(self) -> bool:
         """Return whether libvirt has yet to report the downtime of a VM that has left this host."""
-        return bool(self._gone)
+        return bool(self._awaiting_downtime)
 
     def begin(self, guests: Iterable[Guest]) -> None:
         """Record which VMs are paused for a migration. Call this method before handing any VM over."""
@@ -70,15 +70,15 @@ class OutgoingMigrations:
             if guest.at == self._host:
                 key = guest.topology, guest.node
                 if guest.state is GuestState.RUNNING:
-                    self._ran[key] = now
+                    self._last_seen_running[key] = now
                 if guest.state is GuestState.LEAVING or self._has_left(guest):
-                    self._ways.setdefault(key, _OutgoingMigration(now, self._ran.get(key, now)))
+                    self._ways.setdefault(key, _OutgoingMigration(now, self._last_seen_running.get(key, now)))
                 else:
                     self._ways.pop(key, None)
 
     def _has_left(self, guest: Guest) -> bool:
         """Return whether a VM finished its live migration before this host could hand the VM over."""
-        last_running = self._ran.get((guest.topology, guest.node))
+        last_running = self._last_seen_running.get((guest.topology, guest.node))
         return (
             guest.state is GuestState.ABSENT
             and last_running is not None
@@ -102,14 +102,16 @@ class OutgoingMigrations:
                 self._ways[key].handover, self._ways[key].handed = self._handover(own_moves[key]), now
             elif guest.at != self._host and guest.state is GuestState.ABSENT and not guest.ported:
                 migration = self._ways.pop(key)
-                self._ran.pop(key, None)
+                self._last_seen_running.pop(key, None)
                 if migration.handover:
                     migration.cleared, migration.domain = now, guest.domain
-                    self._gone.append(migration)
-        self._gone = [migration for migration in self._gone if not self._tell(migration, now)]
+                    self._awaiting_downtime.append(migration)
+        self._awaiting_downtime = [
+            migration for migration in self._awaiting_downtime if not self._record_departure(migration, now)
+        ]
         return len(self.kept) > former_count
 
-    def _tell(self, migration: _OutgoingMigration, now: float) -> bool:
+    def _record_departure(self, migration: _OutgoingMigration, now: float) -> bool:
         """Record the departure of a VM, and return whether the record was added.
 
         The record is postponed while libvirt may still report the downtime of the VM.

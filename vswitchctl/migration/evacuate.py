@@ -15,7 +15,7 @@ from vswitchctl.model.views.vms import (
     MigrationRequest,
 )
 
-NOWHERE = (
+NO_DESTINATION_MESSAGE = (
     "vswitchctl found no allowed destination host that has a bridge for this VM or namespace; choose a "
     "destination with --to HOST"
 )
@@ -37,7 +37,7 @@ class Evacuation:
         """
         self._migrate = migrate
         self._abort = abort
-        self._goals = goals
+        self._destinations = goals
         self._request = request
         self._stopping = threading.Event()
         self._told: Queue[EvacuationProgress | None] = Queue()
@@ -51,10 +51,10 @@ class Evacuation:
 
         Closing the generator aborts the evacuation.
         """
-        for guest, to in self._goals.items():
+        for guest, to in self._destinations.items():
             yield EvacuationProgress(guest=guest, to=to, phase="waiting")
         with ThreadPoolExecutor(self._request.parallel, "evacuation") as threads:
-            futures = [threads.submit(self._move, guest, to) for guest, to in self._goals.items()]
+            futures = [threads.submit(self._move, guest, to) for guest, to in self._destinations.items()]
             for future in futures:
                 future.add_done_callback(lambda _: self._told.put(None))
             try:
@@ -68,9 +68,11 @@ class Evacuation:
     def _move(self, guest: str, to: str) -> None:
         try:
             if not to:
-                self._say(guest, to, MigrationProgress(phase="failed", error=NOWHERE))
+                self._report_progress(
+                    guest, to, MigrationProgress(phase="failed", error=NO_DESTINATION_MESSAGE)
+                )
             elif self._stopping.is_set():
-                self._say(
+                self._report_progress(
                     guest,
                     to,
                     MigrationProgress(
@@ -80,15 +82,15 @@ class Evacuation:
             else:
                 self._follow(guest, to)
         except VswitchctlError as error:
-            self._say(guest, to, MigrationProgress(phase="failed", error=str(error)))
+            self._report_progress(guest, to, MigrationProgress(phase="failed", error=str(error)))
 
     def _follow(self, guest: str, to: str) -> None:
         request = MigrationRequest(to=to, **self._request.way())
         for step in self._migrate(guest, request):
-            self._say(guest, to, step)
+            self._report_progress(guest, to, step)
             # Repeat the abort at each progress update, because the migration may not have started earlier.
             if self._stopping.is_set() and step.phase != "done":
                 self._abort(guest)
 
-    def _say(self, guest: str, to: str, step: MigrationProgress) -> None:
+    def _report_progress(self, guest: str, to: str, step: MigrationProgress) -> None:
         self._told.put(EvacuationProgress(guest=guest, to=to, **dict(step)))

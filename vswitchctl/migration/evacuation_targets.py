@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Set
 
 
-def spread(goals: Mapping[str, Set[str]]) -> dict[str, str]:
+def assign_destinations(goals: Mapping[str, Set[str]]) -> dict[str, str]:
     """Assign a destination host to each VM, and spread the VMs evenly over the hosts.
 
     `goals` maps each VM or namespace to its possible destinations. The VMs with the fewest choices are placed

@@ -21,7 +21,14 @@ from vswitchctl.drivers.conntrack.select import TransferredConnections
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.migration.departed_vms import OutgoingMigrations
 from vswitchctl.migration.state_machine import Guest
-from vswitchctl.migration.timeline import approached, comes, done, followed, handing, migration_events
+from vswitchctl.migration.timeline import (
+    find_last_handover,
+    is_migrating_to,
+    migration_events,
+    with_outcome,
+    with_reached_steps,
+    with_step,
+)
 from vswitchctl.model.flow import PartedTable
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.migrated_vms import Move
@@ -33,11 +40,11 @@ from vswitchctl.pipeline.cookies import beginning
 MAX_RECORDS = 50
 """A host keeps at most this many migration records per direction, and deletes the oldest first."""
 
-REFUSED = "rejected by the switch"
+DEFAULT_LOSS_REASON = "rejected by the switch"
 """The reason that is recorded for a lost connection if no more specific reason is known."""
 
 
-Keep = Callable[[tuple[MigrationView, ...], tuple[Departure, ...]], None]
+StoreRecords = Callable[[tuple[MigrationView, ...], tuple[Departure, ...]], None]
 """A function that stores the records of the incoming and the outgoing migrations."""
 
 
@@ -95,7 +102,7 @@ class MigrationHistory:
         self,
         host: str,
         store: IntentDatabase,
-        keep: Keep,
+        keep: StoreRecords,
         journal: Journal,
         instruments: Instruments,
         paused: Callable[[str, float], int | None],
@@ -107,13 +114,13 @@ class MigrationHistory:
         """
         self._host = host
         self._store = store
-        self._keep = keep
+        self._store_records = keep
         self._journal = journal
         self._instruments = instruments
         self._departures = OutgoingMigrations(host, store.handover, paused)
-        self._kept: dict[str, MigrationView] | None = None
+        self._cached_records: dict[str, MigrationView] | None = None
         self._ways: dict[tuple[str, str], _IncomingMigration] = {}
-        self._numbers: dict[tuple[str, str], int] | None = None
+        self._handover_numbers: dict[tuple[str, str], int] | None = None
 
     def begin(self, guests: Collection[Guest]) -> None:
         """Open or update the migration records before this host acts on the state of the VMs.
@@ -122,22 +129,22 @@ class MigrationHistory:
         """
         self._known()
         self._departures.begin(guests)
-        former_numbers, self._numbers = self._numbers, {}
+        former_numbers, self._handover_numbers = self._handover_numbers, {}
         for guest in guests:
-            key, move = (guest.topology, guest.node), handing(guest)
+            key, move = (guest.topology, guest.node), find_last_handover(guest)
             migration, number = self._ways.get(key), 0 if move is None else move.number
-            self._numbers[key] = number
+            self._handover_numbers[key] = number
             # A namespace is handed over without a prior `Arrival` report, so a new handover opens a record.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
-            if (is_new_handover or comes(guest, self._host)) and (
+            if (is_new_handover or is_migrating_to(guest, self._host)) and (
                 migration is None or not migration.record.open
             ):
-                migration = self._ways[key] = self._begun(guest, move)
+                migration = self._ways[key] = self._open_migration(guest, move)
             if migration is None or not migration.record.open:
                 continue
-            migration.record = approached(migration.record, guest, _ms(migration))
+            migration.record = with_reached_steps(migration.record, guest, _elapsed_ms(migration))
             if move is not None and guest.at == self._host and not migration.record.handover:
                 migration.record = migration.record.model_copy(
                     update={"handover": self._store.handover(move)}
@@ -160,7 +167,7 @@ class MigrationHistory:
             migration = self._ways.get(key)
             if migration is not None and migration.record.open:
                 record = migration.record.model_copy(update={"macs": macs})
-                migration.record = done(record, Step.ANNOUNCED, _ms(migration))
+                migration.record = with_step(record, Step.ANNOUNCED, _elapsed_ms(migration))
 
     def took(self, transfer: Transfer) -> None:
         """Add a transfer of conntrack entries to the connection counts of its migration."""
@@ -173,7 +180,9 @@ class MigrationHistory:
         zone.connections.difference_update(gone[:3] for gone in transfer.put.ended)
         zone.connections.update(new[:3] for new in transfer.put.connections)
         zone.connections.difference_update(lost[:3] for lost in transfer.lost)
-        zone.left.update({**transfer.why, REFUSED: len(transfer.lost) - sum(transfer.why.values())})
+        zone.left.update(
+            {**transfer.why, DEFAULT_LOSS_REASON: len(transfer.lost) - sum(transfer.why.values())}
+        )
         zone.left.update(transfer.put.left)
         migration.transfers.append(transfer)
 
@@ -197,14 +206,14 @@ class MigrationHistory:
                 guest = guest_of_key.get(key)
                 migration.record = self._counted(migration)
                 if guest is None or key not in expected:
-                    migration.record = followed(migration.record, guest)
+                    migration.record = with_outcome(migration.record, guest)
                 if guest is not None and migration.record.outcome is Outcome.FINISHED:
                     migration.record = migration.record.model_copy(update={"flows": flows(guest)})
                 migration.unrenewed = {
                     zone for zone, received in migration.taken.items() if received.connections
                 }
             if migration.record != former:
-                self._say(former, migration.record)
+                self._publish_record(former, migration.record)
                 # Do not write to the database between the handover and the moment when the VM resumes. The
                 # write would delay the source host.
                 needs_write |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
@@ -235,7 +244,10 @@ class MigrationHistory:
             migration.unrenewed.difference_update(zones)
             if not migration.unrenewed:
                 del self._ways[key]
-                self._say(migration.record, done(migration.record, Step.CONNECTIONS_RENEWED, _ms(migration)))
+                self._publish_record(
+                    migration.record,
+                    with_step(migration.record, Step.CONNECTIONS_RENEWED, _elapsed_ms(migration)),
+                )
                 self._write()
 
     def _known(self) -> dict[str, MigrationView]:
@@ -244,17 +256,17 @@ class MigrationHistory:
         The first call loads the records from the database, and resumes the records that were open when the
         daemon stopped.
         """
-        if self._kept is None:
+        if self._cached_records is None:
             records, self._departures.kept = self._store.kept_migrations()
-            self._kept = {record.id: record for record in records}
-            for record in self._kept.values():
+            self._cached_records = {record.id: record for record in records}
+            for record in self._cached_records.values():
                 if record.open:
                     elapsed = (datetime.now(UTC) - record.began).total_seconds()
                     node = record.entity.partition("/")[2]
                     self._ways[record.topology, node] = _IncomingMigration(record, time.monotonic() - elapsed)
-        return self._kept
+        return self._cached_records
 
-    def _begun(self, guest: Guest, move: Move | None) -> _IncomingMigration:
+    def _open_migration(self, guest: Guest, move: Move | None) -> _IncomingMigration:
         """Open the record of a new incoming migration. `move` is the VM's latest handover, or None."""
         source = move.host if move is not None and guest.at == self._host else guest.at
         record = MigrationView(
@@ -262,7 +274,7 @@ class MigrationHistory:
             entity=f"nodes/{guest.node}", domain=guest.domain or guest.node, from_host=source,
             to_host=self._host,
         )  # fmt: skip
-        return _IncomingMigration(done(record, Step.COMING, 0), time.monotonic())
+        return _IncomingMigration(with_step(record, Step.COMING, 0), time.monotonic())
 
     def _counted(self, migration: _IncomingMigration) -> MigrationView:
         """Return the migration's record, updated with the connection transfers since the previous call."""
@@ -282,11 +294,11 @@ class MigrationHistory:
                     max(transfer.at for transfer in transfers) - migration.began,
                     sum(transfer.seconds for transfer in transfers),
                 )
-                record = done(record, step, round(end * 1000), round(duration * 1000))
+                record = with_step(record, step, round(end * 1000), round(duration * 1000))
         migration.transfers = []
         return record
 
-    def _say(self, former: MigrationView | None, record: MigrationView) -> None:
+    def _publish_record(self, former: MigrationView | None, record: MigrationView) -> None:
         self._known()[record.id] = record
         self._journal.record_all(migration_events(former, record))
         if not record.open and (former is None or former.open):
@@ -297,14 +309,14 @@ class MigrationHistory:
         for old in [record.id for record in records.values() if not record.open][:-MAX_RECORDS]:
             del records[old]
         self._departures.kept = self._departures.kept[-MAX_RECORDS:]
-        self._keep(tuple(records.values()), self._departures.kept)
+        self._store_records(tuple(records.values()), self._departures.kept)
 
 
-def _ms(migration: _IncomingMigration) -> int:
+def _elapsed_ms(migration: _IncomingMigration) -> int:
     return round((time.monotonic() - migration.began) * 1000)
 
 
-def port_flows(topology: Topology, node: str, tables: Iterable[PartedTable]) -> int:
+def count_port_flows(topology: Topology, node: str, tables: Iterable[PartedTable]) -> int:
     """Count the OpenFlow flows that belong to the ports of a node."""
     links = links_of(topology, node)
     entities = (name for end, _, link in links for name in (f"interfaces/{end}", f"links/{link_name(link)}"))

@@ -14,7 +14,12 @@ from collections.abc import Callable, Collection, Iterator, Set
 from dataclasses import dataclass, field
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.drivers.conntrack.select import REFRESH, fading, missing, unrenewed
+from vswitchctl.drivers.conntrack.select import (
+    REFRESH_INTERVAL,
+    count_unrenewed,
+    fading,
+    find_missing_connections,
+)
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
@@ -33,16 +38,16 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
 
-RENEWAL_SECONDS = 10.0
+RENEWAL_CHECK_INTERVAL = 10.0
 """The seconds between two checks whether real packets have renewed the copied conntrack entries."""
 
-PREPARE_SECONDS = 10.0
+PEER_CLIENT_DELAY = 10.0
 """The seconds after startup at which the daemon creates its HTTP client for other hosts.
 
 The delay keeps this work out of the busy startup phase.
 """
 
-GIVE_UP_SECONDS = scaled(30.0)
+FINAL_TRANSFER_TIMEOUT = scaled(30.0)
 """The seconds after which this host stops requesting the final conntrack changes of a migrated VM.
 
 By then, the UDP and ICMP entries have expired. TCP connections continue with the entries from the first copy.
@@ -164,7 +169,7 @@ class ConnectionReceiver:
         """
         try:
             all_replied = self._follow(self._guests)
-            self._settle()
+            self._release_renewed_zones()
         finally:
             with self._lock:
                 has_results, self._news = self._news, False
@@ -173,9 +178,9 @@ class ConnectionReceiver:
         if not all_replied:
             return RETRY_SECONDS
         if self._coming or self._transferred_zones:
-            return RENEWAL_SECONDS
-        if time.monotonic() < self._began + PREPARE_SECONDS:
-            return PREPARE_SECONDS
+            return RENEWAL_CHECK_INTERVAL
+        if time.monotonic() < self._began + PEER_CLIENT_DELAY:
+            return PEER_CLIENT_DELAY
         self.peers.prepare()
         return None
 
@@ -191,20 +196,20 @@ class ConnectionReceiver:
                 # that pass.
                 is_ready = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
                 is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
-                if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH):
-                    replied = self._take(interface, zone, is_local)
+                if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
+                    replied = self._try_transfer(interface, zone, is_local)
                     all_replied &= replied
-                    is_done |= is_local and (replied or _in_vain(interface))
+                    is_done |= is_local and (replied or _has_timed_out(interface))
                 if is_done:
                     # The VM did not arrive, so delete the conntrack entries that were copied for it.
                     if guest.at != self.loop.host:
-                        self._empty(interface, zone)
+                        self._flush_zone(interface, zone)
                     with self._lock:
                         del self._coming[guest.topology, end]
                         self._news = True
         return all_replied
 
-    def _empty(self, interface: _IncomingInterface, zone: int) -> None:
+    def _flush_zone(self, interface: _IncomingInterface, zone: int) -> None:
         table = connection_table(self.loop, self.appctl)
         try:
             if table is not None:
@@ -217,7 +222,7 @@ class ConnectionReceiver:
                 interface.end, error, extra=about(interface.owner),
             )  # fmt: skip
 
-    def _take(self, interface: _IncomingInterface, zone: int, is_local: bool) -> bool:
+    def _try_transfer(self, interface: _IncomingInterface, zone: int, is_local: bool) -> bool:
         """Transfer the connections of an interface, and log the result.
 
         Return False if the transfer fails.
@@ -265,23 +270,27 @@ class ConnectionReceiver:
         table.end(zone, changes.ended)
         reasons = table.inject(zone, changes.connections)
         interface.fading = fading(interface.fading, changes)
-        if interface.reading and began - interface.read >= REFRESH:
+        if interface.reading and began - interface.read >= REFRESH_INTERVAL:
             table.inject(zone, interface.fading)
-        missing_connections = missing(changes.connections, table.read(zone)) if changes.connections else ()
+        missing_connections = (
+            find_missing_connections(changes.connections, table.read(zone)) if changes.connections else ()
+        )
         interface.reading, interface.read = reading.reading, time.monotonic()
         return Transfer(
             (interface.topology, split_end(interface.end)[0]), zone, changes, missing_connections, reasons,
             whole=not reading.since, last=is_local, at=interface.read, seconds=interface.read - began,
         )  # fmt: skip
 
-    def _settle(self) -> None:
+    def _release_renewed_zones(self) -> None:
         """Delete the temporary flows of each conntrack zone whose copied entries have all been renewed."""
         table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
             return
         intent = self.read()
         waiting = {intent[name].zones.get(end) for name, end in self._coming if name in intent}
-        renewed = {zone for zone in self._transferred_zones - waiting if not unrenewed(table.read(zone))}
+        renewed = {
+            zone for zone in self._transferred_zones - waiting if not count_unrenewed(table.read(zone))
+        }
         if renewed:
             self.loop.submit(TRANSFERRED_ZONES, self._transferred_zones - renewed)
             with self._lock:
@@ -289,11 +298,11 @@ class ConnectionReceiver:
                 self._news = True
 
 
-def _in_vain(interface: _IncomingInterface) -> bool:
+def _has_timed_out(interface: _IncomingInterface) -> bool:
     """Return whether the final connection transfer has failed for so long that this host should give up."""
     now = time.monotonic()
     interface.since = interface.since or now
-    if now - interface.since < GIVE_UP_SECONDS:
+    if now - interface.since < FINAL_TRANSFER_TIMEOUT:
         return False
     LOG.warning(
         "the latest conntrack updates for interface '%s' are lost, because the source host %s does not reply",

@@ -14,7 +14,7 @@ from typing import Final
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.time_scale import scaled
 
-SETTLED: Final = scaled(3.0)
+HANDBACK_TIMEOUT: Final = scaled(3.0)
 """The seconds within which a live host would hand back a VM that runs on its original host again."""
 
 
@@ -46,7 +46,7 @@ class LostHosts:
             if guest.home == self._host != guest.at and guest.state is GuestState.RUNNING:
                 key = guest.topology, guest.node
                 self._since[key] = since = before.get(key, now)
-                if now - since >= SETTLED and not self._answers(guest.at):
+                if now - since >= HANDBACK_TIMEOUT and not self._answers(guest.at):
                     yield replace(guest, lost=True)
                     continue
             yield guest

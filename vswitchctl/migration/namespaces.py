@@ -15,10 +15,10 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Namespace, Topology, link_name, links_of
-from vswitchctl.topology.queries.current_hosts import bases, whereabouts
+from vswitchctl.topology.queries.current_hosts import find_current_host, find_declared_switches
 
 
-def namespaces(
+def migrating_namespaces(
     host: str,
     sent: Mapping[tuple[str, str], str],
     moves: Collection[Move],
@@ -36,7 +36,7 @@ def namespaces(
     `documents` are the topologies as their files declare them, and `intent` has the same topologies with the
     migrations applied. `made` contains the links that have ports on this host.
     """
-    bases_of = cache(lambda name: bases(documents[name]))
+    bases_of = cache(lambda name: find_declared_switches(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):
         topology = documents.get(name)
         if topology is None or not isinstance(topology.nodes.get(node), Namespace):
@@ -44,7 +44,7 @@ def namespaces(
         node_moves = tuple(move for move in moves if (move.topology, move.node) == (name, node))
         home, base = placement(topology).get(node, ""), bases_of(name).get(node, "")
         state, arrivals = GuestState.ABSENT, tuple[Arrival, ...]()
-        if whereabouts(node_moves, home, base) == host:
+        if find_current_host(node_moves, home, base) == host:
             to = sent.get((name, node), host)
             arrivals = (Arrival(to, name, node, ported=True, running=True),) if to != host else ()
             state = GuestState.LEAVING if arrivals else GuestState.RUNNING

@@ -12,7 +12,7 @@ from vswitchctl.model.views.migrations import MigrationView, Step
 from vswitchctl.model.views.vms import MigrationProgress
 from vswitchctl.time_scale import scaled
 
-SECONDS = scaled(15.0)
+RECORD_TIMEOUT = scaled(15.0)
 """The seconds to wait for both hosts to complete a migration record, which is slow on a busy host."""
 
 
@@ -46,7 +46,9 @@ def with_record(
         return ended(record) and record.at(Step.SOURCE_CLEARED) is not None
 
     def last(step: MigrationProgress) -> MigrationProgress:
-        record = store.wait_migration(to, whole, SECONDS) or next(filter(ended, store.migrations(to)), None)
+        record = store.wait_migration(to, whole, RECORD_TIMEOUT) or next(
+            filter(ended, store.migrations(to)), None
+        )
         paused = step.downtime_ms if record is None or record.paused_ms is None else record.paused_ms
         return step.model_copy(update={"record": record, "downtime_ms": paused})
 

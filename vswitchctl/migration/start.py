@@ -16,11 +16,11 @@ from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
 from vswitchctl.intent.allocation import claims
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.evacuate import Evacuation
-from vswitchctl.migration.evacuation_targets import spread
+from vswitchctl.migration.evacuation_targets import assign_destinations
 from vswitchctl.migration.result import with_record
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.state.domains import Domain
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Namespace, Topology, Vm
 from vswitchctl.model.views.inventory import HostView
@@ -31,10 +31,10 @@ from vswitchctl.model.views.vms import (
     MigrationRequest,
     MigrationWay,
 )
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.queries.current_hosts import destinations
+from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 
-REMEDY = (
+REMOTE_LIBVIRT_REMEDY = (
     "on the destination host, run 'systemctl stop libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket "
     "libvirtd.service', then 'systemctl enable --now libvirtd-tls.socket libvirtd.service' (with modular "
     "libvirt daemons: 'systemctl enable --now virtproxyd-tls.socket'). Alternatively, connect over SSH "
@@ -82,10 +82,10 @@ class MigrationStarter:
 
         Raise NotFound or UserError for an invalid request, and Unreachable if a host does not reply.
         """
-        _check_way(request)
+        _check_options(request)
         hosts = self._store.hosts()
         if request.to not in hosts:
-            raise NotFound(f"unknown host '{request.to}'", one_of(request.to, hosts, "the hosts are:"))
+            raise NotFound(f"unknown host '{request.to}'", suggest_name(request.to, hosts, "the hosts are:"))
         topology = self._namespaces().get(domain)
         if topology is not None:
             return self._send(topology, domain, request.to)
@@ -95,23 +95,23 @@ class MigrationStarter:
             None,
         )
         if guest is None or not guest.active:
-            self._check_here(domain)
+            self._check_movable_from_here(domain)
         if request.to == self._host:
             raise UserError(
                 f"VM '{domain}' is already on host '{request.to}'",
                 "to see the host of each VM, run: vswitchctl vm list",
             )
-        allowed = None if guest is None else self._allowed(guest)
+        allowed = None if guest is None else self._allowed_destinations(guest)
         if allowed is not None and request.to not in allowed:
-            raise _no_bridge(request.to, domain, allowed - {self._host})
-        uri, transfer = self._way(request, hosts[request.to].address.rpartition(":")[0])
+            raise _no_bridge_error(request.to, domain, allowed - {self._host})
+        uri, transfer = self._migration_uris(request, hosts[request.to].address.rpartition(":")[0])
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
         # Do not wait for a migration record, because a shut-off VM is handed over only when it starts.
         if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
 
-    def _check_here(self, guest: str) -> None:
+    def _check_movable_from_here(self, guest: str) -> None:
         """Raise UserError if `guest` is on another host, or is a namespace that is not movable.
 
         Only the current host of a VM or namespace can hand it over.
@@ -153,8 +153,8 @@ class MigrationStarter:
                 f"namespace '{node}' is already on host '{to}'",
                 "to see where the namespace is attached, run: vswitchctl show links",
             )
-        if to not in destinations(topology, node):
-            raise _no_bridge(to, node, destinations(topology, node) - {self._host})
+        if to not in find_destination_hosts(topology, node):
+            raise _no_bridge_error(to, node, find_destination_hosts(topology, node) - {self._host})
         for name, stored in self._store.read().items():
             if name != topology.name and (to, f"netns:{node}") in {
                 claim[:2] for claim in claims(stored.topology)
@@ -175,7 +175,7 @@ class MigrationStarter:
         """
         self._domains().abort(domain)
 
-    def _way(self, request: MigrationRequest, address: str) -> tuple[str, str | None]:
+    def _migration_uris(self, request: MigrationRequest, address: str) -> tuple[str, str | None]:
         """Return the libvirt URI of the destination host and the URI for the memory transfer.
 
         `address` is the address of the destination host's daemon, or '' if the address is unknown.
@@ -193,7 +193,7 @@ class MigrationStarter:
         # Ask the destination host which transport to use, and never fall back to another transport.
         # Otherwise, blocking the TLS port 16514 would force an unencrypted transfer of the VM's memory.
         try:
-            (line, *_) = self._peers.ask(request.to, Question("/api/v1/hosts")).lines()
+            (line, *_) = self._peers.ask(request.to, PeerRequest("/api/v1/hosts")).lines()
         except Unreachable as error:
             raise Unreachable(
                 error.message,
@@ -202,17 +202,18 @@ class MigrationStarter:
         transport = HostView.model_validate_json(line).libvirt
         if not transport:
             raise UserError(
-                f"libvirt on host '{request.to}' does not accept remote connections", REMEDY + "..."
+                f"libvirt on host '{request.to}' does not accept remote connections",
+                REMOTE_LIBVIRT_REMEDY + "...",
             )
         return f"qemu+{transport}://{address}/system", transfer
 
-    def _allowed(self, domain: Domain) -> frozenset[str] | None:
+    def _allowed_destinations(self, domain: Domain) -> frozenset[str] | None:
         """Return the hosts that have bridges for all NICs of a domain.
 
         Return None if the domain is in no topology, and may therefore migrate to any host.
         """
         allowed = [
-            destinations(stored.topology, name)
+            find_destination_hosts(stored.topology, name)
             for stored in self._read().values()
             for name, node in stored.topology.nodes.items()
             if isinstance(node, Vm) and node.domain in (domain.name, domain.uuid)
@@ -225,13 +226,13 @@ class MigrationStarter:
         Raise NotFound for an unknown destination, Conflict if an evacuation is already running, and
         Unreachable if a required service does not reply.
         """
-        _check_way(request)
+        _check_options(request)
         other_hosts = sorted(self._store.hosts().keys() - {self._host})
         for host in request.to:
             if host not in other_hosts:
                 raise NotFound(
                     f"the destination '{host}' is unknown or is the host that you are evacuating",
-                    one_of(host, other_hosts, "the other hosts are:"),
+                    suggest_name(host, other_hosts, "the other hosts are:"),
                 )
         if not self._evacuating.acquire(blocking=False):
             raise Conflict(
@@ -240,10 +241,11 @@ class MigrationStarter:
             )
         try:
             guests = self._guests()
-            assignments = spread(
-                {name: self._goals(domain, request.to) for name, domain in guests.items()}
+            assignments = assign_destinations(
+                {name: self._possible_destinations(domain, request.to) for name, domain in guests.items()}
                 | {
-                    name: _wanted(destinations(topology, name), request.to) - {self._host}
+                    name: _restrict_destinations(find_destination_hosts(topology, name), request.to)
+                    - {self._host}
                     for name, topology in self._namespaces().items()
                 }
             )
@@ -281,14 +283,14 @@ class MigrationStarter:
             if domain.active or remote_domains.isdisjoint((domain.name, domain.uuid))
         }
 
-    def _goals(self, domain: Domain, wanted: Collection[str]) -> frozenset[str]:
-        allowed = self._allowed(domain)
+    def _possible_destinations(self, domain: Domain, wanted: Collection[str]) -> frozenset[str]:
+        allowed = self._allowed_destinations(domain)
         if allowed is None:
             return frozenset(wanted)
-        return _wanted(allowed, wanted) - {self._host}
+        return _restrict_destinations(allowed, wanted) - {self._host}
 
 
-def _check_way(way: MigrationWay) -> None:
+def _check_options(way: MigrationWay) -> None:
     """Raise UserError for options that libvirt would refuse only after the migration has started."""
     if way.tunnelled and way.post_copy:
         raise UserError(
@@ -301,14 +303,14 @@ def _check_way(way: MigrationWay) -> None:
         )
 
 
-def _wanted(allowed: frozenset[str], wanted: Collection[str]) -> frozenset[str]:
+def _restrict_destinations(allowed: frozenset[str], wanted: Collection[str]) -> frozenset[str]:
     return allowed & frozenset(wanted) if wanted else allowed
 
 
-def _no_bridge(host: str, guest: str, others: Collection[str]) -> UserError:
+def _no_bridge_error(host: str, guest: str, others: Collection[str]) -> UserError:
     """Build the error for a destination host without a suitable bridge. `others` are the valid hosts."""
     remedy = (
-        one_of(host, sorted(others), "choose one of these hosts:")
+        suggest_name(host, sorted(others), "choose one of these hosts:")
         or "link a bridge on the destination host to the same overlay as the bridge on the source host"
     )
     return UserError(f"host '{host}' has no bridge for the VM or namespace '{guest}'", remedy)

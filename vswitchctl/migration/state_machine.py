@@ -27,7 +27,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from vswitchctl.model.state.migrated_vms import Arrival, Move
-from vswitchctl.topology.queries.current_hosts import whereabouts
+from vswitchctl.topology.queries.current_hosts import find_current_host
 
 
 class GuestState(Enum):
@@ -63,7 +63,7 @@ class Guest:
     @property
     def at(self) -> str:
         """Return the host to which the VM or namespace is currently assigned."""
-        return whereabouts(self.moves, self.home, self.base)
+        return find_current_host(self.moves, self.home, self.base)
 
 
 class DesiredReports(NamedTuple):
@@ -77,37 +77,37 @@ def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
     """Return the migration reports that a host should publish for the given VMs and namespaces."""
     moves, arrivals = set[Move](), set[Arrival]()
     for guest in guests:
-        move = _move(host, guest)
+        move = _desired_move(host, guest)
         if move is not None:
             moves.add(move)
-        if _arrives(host, guest):
+        if _should_report_arrival(host, guest):
             arrivals.add(
                 Arrival(host, guest.topology, guest.node, guest.ported, guest.state is GuestState.RUNNING)
             )
     return DesiredReports(frozenset(moves), frozenset(arrivals))
 
 
-def _move(host: str, guest: Guest) -> Move | None:
+def _desired_move(host: str, guest: Guest) -> Move | None:
     own_move = next((move for move in guest.moves if move.host == host and move.base == guest.base), None)
     if guest.state is GuestState.UNKNOWN:
         return own_move
     if guest.at == host:
-        candidates = _waiting(host, guest)
+        candidates = _destination_candidates(host, guest)
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
         # Keep an obsolete `Move` report while the VM is paused. Deleting the report would wake every host
         # during the VM's downtime.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
-    if own_move is None or _idle(own_move, guest.moves, guest.home):
+    if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
     # All `Move` reports of a VM depend on the first report, which comes from the VM's declared host. That
     # host can therefore take the VM back from a dead host by withdrawing its own report.
-    takes_back = _sent(host, guest) or (guest.lost and host == guest.home)
+    takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
     return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
 
-def _sent(host: str, guest: Guest) -> bool:
+def _made_last_handover(host: str, guest: Guest) -> bool:
     """Return whether `host` made the latest handover of the VM.
 
     If the VM nevertheless runs on `host`, that migration has failed.
@@ -118,7 +118,7 @@ def _sent(host: str, guest: Guest) -> bool:
     )
 
 
-def _waiting(host: str, guest: Guest) -> list[str]:
+def _destination_candidates(host: str, guest: Guest) -> list[str]:
     """Return the hosts to which the VM may be migrating.
 
     A host without a port for the VM may only be running a clone. Such a host counts only after the VM has
@@ -136,7 +136,7 @@ def _waiting(host: str, guest: Guest) -> list[str]:
     return [arrival.host for arrival in candidates if arrival.running or len(candidates) == 1]
 
 
-def _idle(own_move: Move, moves: Collection[Move], home: str) -> bool:
+def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
     """Return whether a `Move` report has no effect.
 
     A VM stays assigned to its declared host `home` unless that host has published a `Move` too.
@@ -144,11 +144,11 @@ def _idle(own_move: Move, moves: Collection[Move], home: str) -> bool:
     return own_move.host != home and not any(move.host == home for move in moves)
 
 
-def _arrives(host: str, guest: Guest) -> bool:
+def _should_report_arrival(host: str, guest: Guest) -> bool:
     if guest.at == host:
         return False
     if guest.state is GuestState.UNKNOWN:
         return any(arrival.host == host for arrival in guest.arrivals)
     return (guest.state is GuestState.COMING and guest.ported) or (
-        guest.state is GuestState.RUNNING and not _sent(host, guest)
+        guest.state is GuestState.RUNNING and not _made_last_handover(host, guest)
     )

@@ -14,14 +14,14 @@ from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase, Step, StepView
 from vswitchctl.plurals import counted
 
-KINDS: Mapping[Phase, EventKind] = {
+PHASE_EVENT_KINDS: Mapping[Phase, EventKind] = {
     Phase.PREPARE: EventKind.MIGRATION_PREPARE,
     Phase.SWITCH: EventKind.MIGRATION_SWITCH,
     Phase.ACTIVATE: EventKind.MIGRATION_ACTIVATE,
     Phase.FINISH: EventKind.MIGRATION_FINISH,
 }
 
-WORDS: Mapping[Step, str] = {
+STEP_MESSAGES: Mapping[Step, str] = {
     Step.COMING: "the migration from host {0.from_host} has started",
     Step.PORT_MADE: "the port and its flows are ready on this host",
     Step.CONNECTIONS_COPIED: "this host copied the conntrack state of {connections} from the source host",
@@ -41,7 +41,7 @@ WORDS: Mapping[Step, str] = {
 }
 
 
-def comes(guest: Guest, host: str) -> bool:
+def is_migrating_to(guest: Guest, host: str) -> bool:
     """Return whether a VM or namespace is migrating to `host`."""
     waiting = any(arrival.host == host for arrival in guest.arrivals)
     return guest.at != host and (
@@ -49,48 +49,48 @@ def comes(guest: Guest, host: str) -> bool:
     )
 
 
-def handing(guest: Guest) -> Move | None:
+def find_last_handover(guest: Guest) -> Move | None:
     """Return the handover that assigned a VM to its current host, or None if there is no such handover."""
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
     return max(valid, key=lambda move: move.number, default=None)
 
 
-def approached(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
+def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
     """Return the migration record with the steps reached so far: port created, handed over, running.
 
     The steps of the connection transfer are added separately.
     """
     if guest.ported:
-        record = done(record, Step.PORT_MADE, ms)
+        record = with_step(record, Step.PORT_MADE, ms)
     if guest.at == record.to_host:
-        record = done(record, Step.HANDED_OVER, ms)
-        return done(record, Step.RUNNING, ms) if _runs(guest) else record
+        record = with_step(record, Step.HANDED_OVER, ms)
+        return with_step(record, Step.RUNNING, ms) if _is_running_with_ports(guest) else record
     return record
 
 
-def _runs(guest: Guest) -> bool:
+def _is_running_with_ports(guest: Guest) -> bool:
     return guest.state is GuestState.RUNNING and guest.ported
 
 
-def followed(record: MigrationView, guest: Guest | None) -> MigrationView:
+def with_outcome(record: MigrationView, guest: Guest | None) -> MigrationView:
     """Return the migration record with its outcome, or the unchanged record if the migration continues.
 
     `guest` is None if the VM or namespace is no longer in its topology.
     """
     if guest is None:
-        return _ended(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")
+        return _with_failure(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")
     if guest.at == record.to_host:
         finished = {"outcome": Outcome.FINISHED}
-        return record.model_copy(update=finished) if _runs(guest) else record
+        return record.model_copy(update=finished) if _is_running_with_ports(guest) else record
     if guest.state is not GuestState.ABSENT:
         return record
     if record.at(Step.HANDED_OVER) is None:
-        return _ended(
+        return _with_failure(
             record,
             Outcome.FAILED,
             f"the migration was aborted before host {guest.at} handed over the VM or namespace",
         )
-    return _ended(
+    return _with_failure(
         record,
         Outcome.ROLLED_BACK,
         (
@@ -100,7 +100,7 @@ def followed(record: MigrationView, guest: Guest | None) -> MigrationView:
     )
 
 
-def done(record: MigrationView, step: Step, ms: int, took: int | None = None) -> MigrationView:
+def with_step(record: MigrationView, step: Step, ms: int, took: int | None = None) -> MigrationView:
     """Return the migration record with `step` added, unless the record already contains that step."""
     if record.at(step) is not None:
         return record
@@ -109,7 +109,7 @@ def done(record: MigrationView, step: Step, ms: int, took: int | None = None) ->
     return record.model_copy(update={"steps": tuple(steps)})
 
 
-def _ended(record: MigrationView, outcome: Outcome, reason: str) -> MigrationView:
+def _with_failure(record: MigrationView, outcome: Outcome, reason: str) -> MigrationView:
     return record.model_copy(update={"outcome": outcome, "reason": reason})
 
 
@@ -120,7 +120,7 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
     }  # fmt: skip
     former_steps = () if former is None else former.steps
     for new_step in (step for step in after.steps if step not in former_steps):
-        text = WORDS[new_step.step].format(
+        text = STEP_MESSAGES[new_step.step].format(
             after,
             connections=counted(after.connections, "connection"),
             macs=counted(after.macs, "MAC address", "MAC addresses"),
@@ -129,7 +129,7 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
             f"the migration of {after.domain} reached this step {new_step.at_ms} ms after its start: {text}"
         )
         yield NewEvent(
-            KINDS[new_step.phase], message, after.topology, after.entity,
+            PHASE_EVENT_KINDS[new_step.phase], message, after.topology, after.entity,
             {**fields, "step": new_step.step.value, "ms": new_step.at_ms},
         )  # fmt: skip
     if after.reason and (former is None or not former.reason):

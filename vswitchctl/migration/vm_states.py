@@ -17,7 +17,7 @@ from vswitchctl.model.state.domains import Domain, ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 from vswitchctl.model.topology import Topology, Vm
-from vswitchctl.topology.queries.current_hosts import bases
+from vswitchctl.topology.queries.current_hosts import find_declared_switches
 
 Report = TypeVar("Report", Move, Arrival)
 
@@ -25,7 +25,7 @@ _Key = tuple[str, str]
 """Identifies a VM by its topology name and node name."""
 
 
-class _Declared(NamedTuple):
+class _DeclaredVm(NamedTuple):
     """A VM as the topology file declares it.
 
     `home` is the VM's host, and `base` is its bridge. `nics` contains (domain, MAC address) for each NIC.
@@ -38,7 +38,7 @@ class _Declared(NamedTuple):
     nics: tuple[tuple[str, str], ...]
 
 
-class Machines:
+class VmStateReader:
     """Lists the VMs that are or were relevant to a host. This class is not thread-safe.
 
     A VM is relevant if its topology file, libvirt or a migration report associates the VM with the host.
@@ -46,8 +46,8 @@ class Machines:
 
     def __init__(self, host: str) -> None:
         self._host = host
-        self._declared: dict[str, Latest[tuple[_Declared, ...]]] = {}
-        self._vifs = Latest(_vifs)
+        self._declared: dict[str, Latest[tuple[_DeclaredVm, ...]]] = {}
+        self._vifs = Latest(_ports_by_nic)
         self._listed: Set[_Key] = frozenset()
 
     def guests(
@@ -74,7 +74,7 @@ class Machines:
         if not self._declared:
             return []
         domains = {name: domain for domain in observed.domains for name in (domain.name, domain.uuid)}
-        vifs, moves_of, arrivals_of = self._vifs(desired), _by_guest(moves), _by_guest(arrivals)
+        vifs, moves_of, arrivals_of = self._vifs(desired), _group_by_vm(moves), _group_by_vm(arrivals)
         relevant = {
             *self._listed,
             *coming,
@@ -98,10 +98,10 @@ class Machines:
         return vms
 
 
-def _declared(topology: Topology) -> tuple[_Declared, ...]:
-    hosts, switches = placement(topology), bases(topology)
+def _declared(topology: Topology) -> tuple[_DeclaredVm, ...]:
+    hosts, switches = placement(topology), find_declared_switches(topology)
     return tuple(
-        _Declared(
+        _DeclaredVm(
             name, hosts.get(name, ""), switches.get(name, ""), node.domain,
             tuple((node.domain, mac) for mac in node.nics),
         )
@@ -110,11 +110,11 @@ def _declared(topology: Topology) -> tuple[_Declared, ...]:
     )  # fmt: skip
 
 
-def _vifs(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], PortKey]:
+def _ports_by_nic(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], PortKey]:
     return {(spec.vif.domain, spec.vif.attached_mac): key for key, spec in ports.items() if spec.vif}
 
 
-def _by_guest(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]:
+def _group_by_vm(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]:
     reports_by_vm = defaultdict[_Key, tuple[Report, ...]](tuple)
     for report in reports:
         reports_by_vm[report.topology, report.node] += (report,)

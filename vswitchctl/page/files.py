@@ -21,7 +21,7 @@ from vswitchctl.page.graph_library import SCRIPT_NAME
 STATIC = Path(__file__).with_name("static")
 PREFIX = "/ui/"
 
-TYPES = {
+MEDIA_TYPES = {
     ".css": "text/css",
     ".html": "text/html",
     ".js": "text/javascript",
@@ -66,9 +66,9 @@ def page_files() -> dict[str, PageFile]:
     The files are cached, so that a running daemon keeps serving the web UI of its own version.
     """
     return {
-        str(path.relative_to(STATIC)): _read(path)
+        str(path.relative_to(STATIC)): _load_file(path)
         for path in sorted(STATIC.rglob("*"))
-        if path.suffix in TYPES and path.is_file()
+        if path.suffix in MEDIA_TYPES and path.is_file()
     }
 
 
@@ -80,10 +80,10 @@ def is_built() -> bool:
     return name in page_files()
 
 
-def _read(path: Path) -> PageFile:
+def _load_file(path: Path) -> PageFile:
     plain = path.read_bytes()
     packed = gzip.compress(plain, mtime=0)
-    return PageFile(plain, packed, TYPES[path.suffix], f'"{hashlib.sha256(plain).hexdigest()[:16]}"')
+    return PageFile(plain, packed, MEDIA_TYPES[path.suffix], f'"{hashlib.sha256(plain).hexdigest()[:16]}"')
 
 
 class Page:
@@ -98,12 +98,12 @@ class Page:
         elif scope["path"] in ("/", PREFIX.rstrip("/")):
             await RedirectResponse(PREFIX)(scope, receive, send)
         elif scope["path"].startswith(PREFIX):
-            await answer(scope["path"].removeprefix(PREFIX), Headers(scope=scope))(scope, receive, send)
+            await serve_file(scope["path"].removeprefix(PREFIX), Headers(scope=scope))(scope, receive, send)
         else:
             await self._app(scope, receive, send)
 
 
-def answer(name: str, request: Headers) -> Response:
+def serve_file(name: str, request: Headers) -> Response:
     """Return the HTTP response for the static file `name`. An empty name selects index.html."""
     if not is_built():
         return PlainTextResponse(NOT_BUILT, 503, HEADERS)

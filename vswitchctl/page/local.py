@@ -19,13 +19,13 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from vswitchctl.errors import Unreachable
 from vswitchctl.page.files import Page
 
-PASSED_ON = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
+FORWARDED_REQUEST_HEADERS = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
 """Only these request headers are forwarded. The proxy authenticates with the CLI's credentials."""
 
-GIVEN_BACK = ("content-type", "etag", "link", "location", "retry-after", "unreachable-hosts")
+FORWARDED_RESPONSE_HEADERS = ("content-type", "etag", "link", "location", "retry-after", "unreachable-hosts")
 
 
-OPEN = "/open/"
+ONE_TIME_CODE_PATH = "/open/"
 """This path, followed by a one-time code, redirects the browser to a URL with the access key.
 
 The key itself must not appear in the browser's command line, which all local users can read.
@@ -51,40 +51,44 @@ class _Relay:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
             raise TypeError(f"unsupported ASGI scope: {scope['type']}")
-        await (await self._answer(Request(scope, receive)))(scope, receive, send)
+        await (await self._handle_request(Request(scope, receive)))(scope, receive, send)
 
-    async def _answer(self, request: Request) -> Response:
-        if self._code and secrets.compare_digest(request.url.path.encode(), f"{OPEN}{self._code}".encode()):
+    async def _handle_request(self, request: Request) -> Response:
+        if self._code and secrets.compare_digest(
+            request.url.path.encode(), f"{ONE_TIME_CODE_PATH}{self._code}".encode()
+        ):
             self._code = ""
             return RedirectResponse(f"/ui/#key={self._key}", 303, {"Cache-Control": "no-store"})
         authorization = request.headers.get("authorization", "").encode()
         if not secrets.compare_digest(authorization, self._expected):
-            return _problem(
+            return _problem_response(
                 401,
                 "the request has no valid access key for the web UI",
                 "open the link that 'vswitchctl ui' printed",
             )
         if not request.url.path.startswith("/api/"):
-            return _problem(404, "this URL does not exist", "open the web UI at the path /ui/")
+            return _problem_response(404, "this URL does not exist", "open the web UI at the path /ui/")
         forwarded_request = self._daemon.build_request(
             request.method,
             httpx.URL(path=request.url.path, query=request.url.query.encode()),
-            headers=_chosen(request.headers, PASSED_ON),
+            headers=_select_headers(request.headers, FORWARDED_REQUEST_HEADERS),
             content=await request.body(),
         )
         try:
             response = await self._daemon.send(forwarded_request, stream=True)
         except Unreachable as error:
-            return _problem(503, error.message, error.remedy)
+            return _problem_response(503, error.message, error.remedy)
         except httpx.TransportError as error:
-            return _problem(
+            return _problem_response(
                 503, f"the daemon does not reply: {error}", "start the daemon: sudo vswitchctl up"
             )
-        headers = _chosen(response.headers, GIVEN_BACK) | {"Cache-Control": "no-store"}
-        return StreamingResponse(_body(response), response.status_code, headers)
+        headers = _select_headers(response.headers, FORWARDED_RESPONSE_HEADERS) | {
+            "Cache-Control": "no-store"
+        }
+        return StreamingResponse(_stream_body(response), response.status_code, headers)
 
 
-async def _body(answer: httpx.Response) -> AsyncIterator[bytes]:
+async def _stream_body(answer: httpx.Response) -> AsyncIterator[bytes]:
     """Yield the body of the daemon's response in chunks.
 
     If the daemon disconnects, the body ends early, and the web UI then reconnects.
@@ -98,10 +102,10 @@ async def _body(answer: httpx.Response) -> AsyncIterator[bytes]:
         await answer.aclose()
 
 
-def _chosen(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
+def _select_headers(headers: Headers | httpx.Headers, names: tuple[str, ...]) -> dict[str, str]:
     return {name: headers[name] for name in names if name in headers}
 
 
-def _problem(status: int, detail: str, remedy: str) -> Response:
+def _problem_response(status: int, detail: str, remedy: str) -> Response:
     document = {"title": detail, "status": status, "detail": detail, "remedy": remedy}
     return JSONResponse(document, status, media_type="application/problem+json")

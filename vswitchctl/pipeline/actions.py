@@ -147,16 +147,16 @@ def _u32(value: int) -> bytes:
     return value.to_bytes(4, "big")
 
 
-def _action(kind: int, *body: Part) -> tuple[Part, ...]:
+def _encode_action(kind: int, *body: Part) -> tuple[Part, ...]:
     padded = pad((_u16(kind, 0), *body))
     return (_u16(kind, size(padded)), *padded[1:])
 
 
-def _nicira(subtype: int, *body: Part) -> tuple[Part, ...]:
-    return _action(_EXPERIMENTER, _u32(NICIRA), _u16(subtype), *body)
+def _encode_nicira(subtype: int, *body: Part) -> tuple[Part, ...]:
+    return _encode_action(_EXPERIMENTER, _u32(NICIRA), _u16(subtype), *body)
 
 
-def _bits(target: Target) -> tuple[Field, int, int]:
+def _bit_range(target: Target) -> tuple[Field, int, int]:
     """Return the field, the bit offset and the width that an action reads or writes.
 
     A whole field has its full width, except that actions see only 12 bits of vlan_vid.
@@ -171,7 +171,9 @@ def load(bits: Bits, value: int | Var) -> Action:
     ofs_nbits = _u16(bits.offset << 6 | bits.width - 1)
     loaded = number(8, value, limit=(1 << bits.width) - 1)
     return Action(
-        "load", _nicira(_LOAD, ofs_nbits, _u32(bits.field.action_header), *loaded), frozenset({bits.name})
+        "load",
+        _encode_nicira(_LOAD, ofs_nbits, _u32(bits.field.action_header), *loaded),
+        frozenset({bits.name}),
     )
 
 
@@ -179,7 +181,7 @@ def set_field(field: Field, value: int | Var, *, base: int = 0) -> Action:
     """Set a whole field of the packet to the bitwise OR of `value` and `base`."""
     header = _u32(field.header)
     content = number(field.length, value, limit=field.full, base=base)
-    return Action("set_field", _action(_SET_FIELD, header, *content), frozenset({field.name}))
+    return Action("set_field", _encode_action(_SET_FIELD, header, *content), frozenset({field.name}))
 
 
 def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
@@ -187,7 +189,7 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
 
     The default is the width of the narrower field. Raises InternalError if either field is too narrow.
     """
-    (from_field, from_offset, from_width), (to_field, to_offset, to_width) = _bits(src), _bits(dst)
+    (from_field, from_offset, from_width), (to_field, to_offset, to_width) = _bit_range(src), _bit_range(dst)
     width = min(from_width, to_width) if n_bits is None else n_bits
     if width > min(from_width, to_width):
         raise InternalError(
@@ -195,13 +197,13 @@ def move(src: Target, dst: Target, n_bits: int | None = None) -> Action:
             "is too narrow"
         )
     body = _u16(width, from_offset, to_offset) + _u32(from_field.action_header) + _u32(to_field.action_header)
-    return Action("move", _nicira(_MOVE, body), frozenset({dst.name}))
+    return Action("move", _encode_nicira(_MOVE, body), frozenset({dst.name}))
 
 
 def output(port: int | Var) -> Action:
     """Send the packet to the port with this OpenFlow number."""
     return Action(
-        "output", _action(_OUTPUT, *number(4, port, limit=0xFFFFFFFF), bytes(8)), frozenset({"output"})
+        "output", _encode_action(_OUTPUT, *number(4, port, limit=0xFFFFFFFF), bytes(8)), frozenset({"output"})
     )
 
 
@@ -213,17 +215,17 @@ def in_port() -> Action:
 def output_reg(bits: Bits) -> Action:
     """Send the packet to the port whose number is in the given register bits."""
     body = _u16(bits.offset << 6 | bits.width - 1) + _u32(bits.field.action_header) + bytes(8)
-    return Action("output_reg", _nicira(_OUTPUT_REG, body), frozenset({"output"}))
+    return Action("output_reg", _encode_nicira(_OUTPUT_REG, body), frozenset({"output"}))
 
 
 def push_vlan() -> Action:
     """Push an empty 802.1Q tag (TPID 0x8100). Use `set_vlan` to set the VLAN ID."""
-    return Action("push_vlan", _action(_PUSH_VLAN, _u16(0x8100)), frozenset({VLAN_VID.name}))
+    return Action("push_vlan", _encode_action(_PUSH_VLAN, _u16(0x8100)), frozenset({VLAN_VID.name}))
 
 
 def pop_vlan() -> Action:
     """Remove the outer VLAN tag."""
-    return Action("pop_vlan", _action(_POP_VLAN), frozenset({VLAN_VID.name}))
+    return Action("pop_vlan", _encode_action(_POP_VLAN), frozenset({VLAN_VID.name}))
 
 
 def set_vlan(vid: int | Var) -> Action:
@@ -233,13 +235,15 @@ def set_vlan(vid: int | Var) -> Action:
 
 def set_queue(queue: int | Var) -> Action:
     """Select the queue that the following output actions use."""
-    return Action("set_queue", _action(_SET_QUEUE, *number(4, queue, limit=0xFFFFFFFF)), frozenset({"queue"}))
+    return Action(
+        "set_queue", _encode_action(_SET_QUEUE, *number(4, queue, limit=0xFFFFFFFF)), frozenset({"queue"})
+    )
 
 
 def resubmit(table: Table) -> Action:
     """Process the packet in another table, and then continue with the remaining actions of this flow."""
     body = _u16(OFPP_IN_PORT & 0xFFFF) + bytes([table.id]) + bytes(3)
-    return Action("resubmit", _nicira(_RESUBMIT_TABLE, body), goes_to=table)
+    return Action("resubmit", _encode_nicira(_RESUBMIT_TABLE, body), goes_to=table)
 
 
 def conjunction(conj_id: int | Var, clause: int, clauses: int) -> Action:
@@ -253,7 +257,7 @@ def conjunction(conj_id: int | Var, clause: int, clauses: int) -> Action:
             "numbered from 1"
         )
     body = bytes([clause - 1, clauses])
-    parts = _nicira(_CONJUNCTION, body, *number(4, conj_id, limit=0xFFFFFFFF))
+    parts = _encode_nicira(_CONJUNCTION, body, *number(4, conj_id, limit=0xFFFFFFFF))
     return Action("conjunction", parts, frozenset({"conjunction"}))
 
 
@@ -285,7 +289,7 @@ def ct(
     next_table = bytes([_NO_RECIRCULATION if table is None else table.id])
     inner = [part for action in (*([translate] if translate else []), *execute) for part in action.parts]
     flags = (_CT_COMMIT if commit else 0) | (_CT_FORCE if force else 0)
-    parts = _nicira(_CT, _u16(flags), *source, next_table, bytes(3), _u16(helper), *inner)
+    parts = _encode_nicira(_CT, _u16(flags), *source, next_table, bytes(3), _u16(helper), *inner)
     return Action("ct", parts, frozenset({"ct"}).union(*(action.sets for action in execute)), table)
 
 
@@ -300,25 +304,27 @@ def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> A
     port_parts = () if port is None else number(2, port, limit=0xFFFF)
     return Action(
         "nat",
-        _nicira(_NAT, bytes(2), flags, *number(length, address, limit=(1 << 8 * length) - 1), *port_parts),
+        _encode_nicira(
+            _NAT, bytes(2), flags, *number(length, address, limit=(1 << 8 * length) - 1), *port_parts
+        ),
     )
 
 
 def translate_as_before() -> Action:
     """Return a NAT action for `ct` that applies only the connection's existing translation."""
-    return Action("nat", _nicira(_NAT, bytes(2), _u16(0, 0)))
+    return Action("nat", _encode_nicira(_NAT, bytes(2), _u16(0, 0)))
 
 
 def nat_pool(first: int | Var, last: int | Var) -> Action:
     """Return a source NAT action that selects an IPv4 address between `first` and `last`."""
     flags = _u16(1 | _NAT_PERSISTENT, _NAT_IPV4 | _NAT_IPV4_LAST)
     addresses = (part for address in (first, last) for part in number(4, address, limit=0xFFFFFFFF))
-    return Action("nat", _nicira(_NAT, bytes(2), flags, *addresses))
+    return Action("nat", _encode_nicira(_NAT, bytes(2), flags, *addresses))
 
 
 def dec_ttl() -> Action:
     """Decrement the TTL or hop limit. The switch drops a packet whose TTL expires."""
-    return Action("dec_ttl", _action(_DEC_TTL), frozenset({"nw_ttl"}))
+    return Action("dec_ttl", _encode_action(_DEC_TTL), frozenset({"nw_ttl"}))
 
 
 def check_pkt_larger(length: int | Var, into: Bits) -> Action:
@@ -331,12 +337,12 @@ def check_pkt_larger(length: int | Var, into: Bits) -> Action:
             f"check_pkt_larger needs a result field of one bit, but field '{into.name}' has {into.width} bits"
         )
     body = (*number(2, length, limit=0xFFFF), _u16(into.offset) + _u32(into.field.action_header))
-    return Action("check_pkt_larger", _nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
+    return Action("check_pkt_larger", _encode_nicira(_CHECK_PKT_LARGER, *body), frozenset({into.name}))
 
 
 def ct_clear() -> Action:
     """Clear the packet's conntrack state, for example before a request is rewritten into a reply."""
-    return Action("ct_clear", _nicira(_CT_CLEAR), frozenset({"ct_clear"}))
+    return Action("ct_clear", _encode_nicira(_CT_CLEAR), frozenset({"ct_clear"}))
 
 
 _CONTROLLER_METER = 5
@@ -351,14 +357,14 @@ def controller(userdata: bytes, meter: int = 0) -> Action:
     """
     userdata_property = pad((_u16(_USERDATA, 4 + len(userdata)) + userdata,))
     meter_property = [_u16(_CONTROLLER_METER, 8) + _u32(meter)] if meter else []
-    parts = _nicira(_CONTROLLER, bytes(6), *userdata_property, *meter_property)
+    parts = _encode_nicira(_CONTROLLER, bytes(6), *userdata_property, *meter_property)
     return Action("controller", parts, frozenset({"controller"}))
 
 
 OFPP_TABLE = 0xFFF9
 """The reserved port number for the flow table. Nicira actions use the 16-bit numbers of OpenFlow 1.0."""
 
-_APART = _nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
+_FORCE_CLONE = _encode_nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
 """The action output(port=table,max_len=14), which sends nothing but forces a clone in the datapath.
 
 Open vSwitch creates a datapath clone only if the clone contains an irreversible action (reversible_actions in
@@ -372,7 +378,7 @@ def clone(*actions: Action) -> Action:
     inner = [part for action in actions for part in action.parts]
     sets = frozenset[str]().union(*(action.sets for action in actions))
     next_table = next((action.goes_to for action in actions if action.goes_to is not None), None)
-    return Action("clone", _nicira(_CLONE, bytes(6), *inner), sets, next_table)
+    return Action("clone", _encode_nicira(_CLONE, bytes(6), *inner), sets, next_table)
 
 
 def apart(*actions: Action) -> Action:
@@ -381,7 +387,7 @@ def apart(*actions: Action) -> Action:
     When a meter drops a packet, the datapath skips the rest of the action list. Without the copy, one port
     over its rate limit would stop a flooded frame from reaching all later ports.
     """
-    return clone(Action("output", _APART), *actions)
+    return clone(Action("output", _FORCE_CLONE), *actions)
 
 
 def drop() -> Action:
@@ -408,13 +414,13 @@ The bits select a constant as the source, a load as the destination, and an outp
 """
 
 
-def _spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
-    field, offset, width = _bits(dst)
+def _encode_spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
+    field, offset, width = _bit_range(dst)
     target = _u32(field.action_header) + _u16(offset)
     if isinstance(src, int | Var):
         length = -(-width // 16) * 2
         return (_u16(width | kind | _FROM_VALUE), *number(length, src, limit=(1 << width) - 1), target)
-    from_field, from_offset, from_width = _bits(src)
+    from_field, from_offset, from_width = _bit_range(src)
     if from_width != width:
         raise InternalError(
             f"a learn action cannot copy {from_width} bits of field '{src.name}' into {width} bits of "
@@ -425,21 +431,21 @@ def _spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part, ...]:
 
 def copy_spec(src: Target | int | Var, dst: Target) -> Spec:
     """Make the learned flow match `dst` against `src`, which is a constant or a field of this packet."""
-    return Spec(_spec(src, dst, 0), matches=dst.name)
+    return Spec(_encode_spec(src, dst, 0), matches=dst.name)
 
 
 def load_spec(src: Target | int | Var, dst: Target) -> Spec:
     """Make the learned flow set `dst` to `src`, which is a constant or a field of this packet."""
-    return Spec(_spec(src, dst, _TO_LOAD), sets=dst.name)
+    return Spec(_encode_spec(src, dst, _TO_LOAD), sets=dst.name)
 
 
 def output_spec(src: Target) -> Spec:
     """Make the learned flow output to the port whose number is in this packet's field `src`."""
-    field, offset, width = _bits(src)
+    field, offset, width = _bit_range(src)
     return Spec((_u16(width | _TO_OUTPUT) + _u32(field.action_header) + _u16(offset),), sets="output")
 
 
-def _refuse_specs(table: Table, specs: Sequence[Spec]) -> None:
+def _check_specs(table: Table, specs: Sequence[Spec]) -> None:
     for spec in specs:
         if (spec.matches and spec.matches not in table.matches) or (
             spec.sets and spec.sets not in table.sets
@@ -471,7 +477,7 @@ def learn(
             f"a learn action cannot add flows to table '{table.name}', which is not declared as a table "
             "for learned flows"
         )
-    _refuse_specs(table, specs)
+    _check_specs(table, specs)
     flags = _DELETE_LEARNED if delete_learned else 0
     times = (_u16(idle_timeout), *number(2, hard_timeout, limit=0xFFFF), _u16(priority))
     mark = number(8, cookie, limit=(1 << 64) - 1)
@@ -479,7 +485,7 @@ def learn(
     if limit:
         rest += (*number(4, limit, limit=0xFFFFFFFF), _u16(0, 0))
     body = [part for spec in specs for part in spec.parts]
-    parts = _nicira(_LEARN2 if limit else _LEARN, *times, *mark, *rest, *body)
+    parts = _encode_nicira(_LEARN2 if limit else _LEARN, *times, *mark, *rest, *body)
     return Action("learn", parts, frozenset({f"learn:{table.name}"}))
 
 

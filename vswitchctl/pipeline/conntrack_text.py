@@ -13,21 +13,28 @@ import re
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
-from vswitchctl.model.state.conntrack import Connection, Ends, canonical
+from vswitchctl.model.state.conntrack import Connection, Ends, canonical_address
 
-_REST = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
-_LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_REST}")
+_ATTRIBUTES = r"((?:,\w+=(?:\([^()]*\)|[^,()]*))*)"
+_LINE = re.compile(rf"([a-z0-9]{{1,16}}),orig=\(([^()]*)\),reply=\(([^()]*)\){_ATTRIBUTES}")
 _SIDE = r"\(src=([0-9a-f.:]+),dst=([0-9a-f.:]+),sport=([0-9]{1,5}),dport=([0-9]{1,5})\)"
-_USUAL = re.compile(rf"(tcp|udp),orig={_SIDE},reply={_SIDE}(.*)")
+_TCP_OR_UDP_LINE = re.compile(rf"(tcp|udp),orig={_SIDE},reply={_SIDE}(.*)")
 """The most common format of a conntrack entry, which has TCP or UDP ports and no counters."""
 
-_PAIRS = re.compile(_REST)
+_PAIRS = re.compile(_ATTRIBUTES)
 _PAIR = re.compile(r",(\w+)=(\([^()]*\)|[^,()]*)")
 _STATE = re.compile(r"[A-Z][A-Z0-9_]{0,31}")
 
-_PORT, _OCTET, _ZONE, _WORD, _COUNT, _LABELS = 0xFFFF, 0xFF, 0xFFFF, 2**32 - 1, 2**64 - 1, 2**128 - 1
+_MAX_PORT, _MAX_BYTE, _MAX_ZONE, _MAX_WORD, _MAX_COUNT, _MAX_LABELS = (
+    0xFFFF,
+    0xFF,
+    0xFFFF,
+    2**32 - 1,
+    2**64 - 1,
+    2**128 - 1,
+)
 
-_Rest = tuple[int, int | None, int, int, str]
+_Attributes = tuple[int, int | None, int, int, str]
 """The zone, timeout, mark, labels and state of a connection."""
 
 
@@ -42,65 +49,74 @@ def parse_connections(text: str, protocol: str = "") -> Iterator[Connection]:
 
 def parse_connection(line: str) -> Connection:
     """Parse one conntrack entry. Raises ValueError if the line is invalid."""
-    usual = _USUAL.fullmatch(line)
+    usual = _TCP_OR_UDP_LINE.fullmatch(line)
     if usual is not None:
         protocol, source, destination, sport_text, dport_text, *reply, rest = usual.groups()
-        src, dst, sport, dport = canonical(source), canonical(destination), int(sport_text), int(dport_text)
+        src, dst, sport, dport = (
+            canonical_address(source),
+            canonical_address(destination),
+            int(sport_text),
+            int(dport_text),
+        )
         reply_src, reply_dst, reply_sport, reply_dport = dst, src, dport, sport
         if reply != [destination, source, dport_text, sport_text]:  # The connection uses NAT.
             reply_src, reply_dst, reply_sport, reply_dport = (
-                canonical(reply[0]),
-                canonical(reply[1]),
+                canonical_address(reply[0]),
+                canonical_address(reply[1]),
                 int(reply[2]),
                 int(reply[3]),
             )
-        if sport > _PORT or dport > _PORT or reply_sport > _PORT or reply_dport > _PORT:
+        if sport > _MAX_PORT or dport > _MAX_PORT or reply_sport > _MAX_PORT or reply_dport > _MAX_PORT:
             raise ValueError(
-                f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_PORT}"
+                f"port {max(sport, dport, reply_sport, reply_dport)} is above the maximum of {_MAX_PORT}"
             )
         return Connection(
             protocol,
             Ends(src, dst, sport, dport),
             Ends(reply_src, reply_dst, reply_sport, reply_dport),
-            *_rest(rest),
+            *_parse_attributes(rest),
         )
     match = _LINE.fullmatch(line)
     if match is None:
         raise ValueError(f"cannot parse this line as a conntrack entry: {line[:200]!r}")
-    return Connection(match[1], _ends(match[2]), _ends(match[3]), *_rest(match[4]))
+    return Connection(match[1], _parse_tuple(match[2]), _parse_tuple(match[3]), *_parse_attributes(match[4]))
 
 
 @lru_cache(maxsize=1024)
-def _rest(text: str) -> _Rest:
+def _parse_attributes(text: str) -> _Attributes:
     if not _PAIRS.fullmatch(text):
         raise ValueError(f"cannot parse the end of a conntrack entry: {text[:200]!r}")
     rest = dict(_PAIR.findall(text))
     return (
-        _number(rest, "zone", _ZONE),
-        _number(rest, "timeout", _WORD) if "timeout" in rest else None,
-        _number(rest, "mark", _WORD),
-        _number(rest, "labels", _LABELS),
-        _state(rest.get("protoinfo", "")),
+        _parse_number(rest, "zone", _MAX_ZONE),
+        _parse_number(rest, "timeout", _MAX_WORD) if "timeout" in rest else None,
+        _parse_number(rest, "mark", _MAX_WORD),
+        _parse_number(rest, "labels", _MAX_LABELS),
+        _parse_state(rest.get("protoinfo", "")),
     )
 
 
-def _ends(text: str) -> Ends:
+def _parse_tuple(text: str) -> Ends:
     values = dict(pair.partition("=")[::2] for pair in text.split(","))
     icmp = None
     if "type" in values:
-        icmp = _number(values, "id", _PORT), _number(values, "type", _OCTET), _number(values, "code", _OCTET)
+        icmp = (
+            _parse_number(values, "id", _MAX_PORT),
+            _parse_number(values, "type", _MAX_BYTE),
+            _parse_number(values, "code", _MAX_BYTE),
+        )
     return Ends(
-        canonical(values.get("src", "")),
-        canonical(values.get("dst", "")),
-        _number(values, "sport", _PORT),
-        _number(values, "dport", _PORT),
+        canonical_address(values.get("src", "")),
+        canonical_address(values.get("dst", "")),
+        _parse_number(values, "sport", _MAX_PORT),
+        _parse_number(values, "dport", _MAX_PORT),
         icmp,
-        _number(values, "packets", _COUNT),
-        _number(values, "bytes", _COUNT),
+        _parse_number(values, "packets", _MAX_COUNT),
+        _parse_number(values, "bytes", _MAX_COUNT),
     )
 
 
-def _number(values: Mapping[str, str], name: str, maximum: int) -> int:
+def _parse_number(values: Mapping[str, str], name: str, maximum: int) -> int:
     """Parse the decimal or hexadecimal value of a field, or return 0 if the field is missing.
 
     Raises ValueError if the value is not a number or exceeds `maximum`.
@@ -114,7 +130,7 @@ def _number(values: Mapping[str, str], name: str, maximum: int) -> int:
     return number
 
 
-def _state(protoinfo: str) -> str:
+def _parse_state(protoinfo: str) -> str:
     """Return the state of a connection, such as 'ESTABLISHED'.
 
     The userspace datapath keeps a state for each direction. If the two states differ, they are joined with a

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from vswitchctl.errors import InternalError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import place_in_list
-from vswitchctl.model.state.intent import Places, places_in
+from vswitchctl.model.state.intent import Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, entities
 
@@ -47,12 +47,12 @@ These flows belong to vswitchctl, but the daemon neither installs them nor delet
 """
 
 
-def _hashed(owner: Owner) -> int:
+def _hash_owner(owner: Owner) -> int:
     digest = blake2b(owner.text.encode(), digest_size=5).digest()
     return MAGIC | int.from_bytes(digest, "big") << RULE_BITS
 
 
-_base = lru_cache(maxsize=65536)(_hashed)
+_cached_owner_hash = lru_cache(maxsize=65536)(_hash_owner)
 """The cached hashes of the topology objects that own flows. Many objects own no flows and need no entry."""
 
 
@@ -66,7 +66,7 @@ def cookie(owner: Owner, rule: int = 0) -> int:
             f"cannot build a flow cookie for the object '{owner.text}': rule number {rule} does not fit "
             f"into the {RULE_BITS} bits that are available"
         )
-    return _base(owner) | rule
+    return _cached_owner_hash(owner) | rule
 
 
 def is_ours(value: int) -> bool:
@@ -105,7 +105,7 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
     for name, rules in topology.acls.items():
         owner = Owner(topology.name, f"acls/{name}")
         for number, (rule, place) in enumerate(
-            zip(rules, places_in(topology.acls, places, name), strict=True), 1
+            zip(rules, rule_sequence_numbers(topology.acls, places, name), strict=True), 1
         ):
             yield AclCookie(name, number, rule, cookie(owner, place))
 
@@ -121,7 +121,7 @@ def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
         rule.cookie: Owner(topology.name, f"acls/{rule.acl}/{rule.number}")
         for rule in rules_of(topology, places)
     }
-    return {_hashed(owner): owner for owner in owners} | rules
+    return {_hash_owner(owner): owner for owner in owners} | rules
 
 
 def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None:

@@ -15,7 +15,7 @@ _FLOW = re.compile(
     r"ufid:([0-9a-f-]{36}), ([\w().,:/=+|{}~-]+), packets:(\d+), bytes:(\d+), used:(?:never|[\d.]+s?),"
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
 )
-_UNNAMED = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
+_UNNAMED_KEY = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
 """Matches a kernel flow key that ovs-vswitchd prints without a name and does not accept as input.
 
 See format_generic_odp_key in lib/odp-util.c. For example, Linux 5.18 and later report IPv6 extension headers
@@ -24,7 +24,7 @@ as `key32(00 00/00 00)`.
 
 _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
 _ZONE = re.compile(r"ct_zone\((0x[0-9a-f]+|\d+)")
-_QUIET = re.compile(
+_NON_FORWARDING_ACTION = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
     r"|userspace\(.*\bcontroller\(.*\)"
 )
@@ -33,7 +33,7 @@ _QUIET = re.compile(
 A packet with only such actions counts as dropped, even if the daemon receives a copy.
 """
 
-_MEASURE = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
+_LENGTH_CHECK = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
 """Matches the datapath action that branches on the packet length.
 
 Oversized packets always go to the daemon, so the branch for short packets decides whether the flow counts as
@@ -88,13 +88,13 @@ class Megaflow(NamedTuple):
     @property
     def drops(self) -> bool:
         """Check whether the flow drops its packets."""
-        return _drop(self.actions)
+        return _drops_packet(self.actions)
 
 
 def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
     """Parse the output of `dpctl/dump-flows -m --no-names`, and skip lines in an unknown format."""
     for line in lines:
-        match = _FLOW.fullmatch(_UNNAMED.sub("", line))
+        match = _FLOW.fullmatch(_UNNAMED_KEY.sub("", line))
         port = _IN_PORT.search(match[2]) if match else None
         if match and port:
             zone = _ZONE.search(match[2])
@@ -102,18 +102,18 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
             yield Megaflow(match[1], match[2], int(port[1]), number, int(match[3]), match[5])
 
 
-def _drop(actions: str) -> bool:
-    for action in _apart(actions):
-        if length_check := _MEASURE.fullmatch(action):
-            *_, short_branch = _apart(length_check[1])
-            if not _drop(short_branch.removeprefix("le(").removesuffix(")")):
+def _drops_packet(actions: str) -> bool:
+    for action in _split_actions(actions):
+        if length_check := _LENGTH_CHECK.fullmatch(action):
+            *_, short_branch = _split_actions(length_check[1])
+            if not _drops_packet(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
-        elif not _QUIET.fullmatch(action):
+        elif not _NON_FORWARDING_ACTION.fullmatch(action):
             return False
     return True
 
 
-def _apart(actions: str) -> Iterator[str]:
+def _split_actions(actions: str) -> Iterator[str]:
     """Split a list of actions at the commas outside of brackets."""
     depth = begin = 0
     for index, character in enumerate(actions):

@@ -46,8 +46,8 @@ def describe(flow: Flow) -> DecodedFlow:
     return DecodedFlow(
         table_name=str(number) if table is None else table.name,
         priority=parts.priority(key),
-        match_text=",".join(_match(key[3:])),
-        actions_text=_instructions(value[14:]),
+        match_text=",".join(_decode_match(key[3:])),
+        actions_text=_decode_instructions(value[14:]),
         cookie=parts.cookie(value),
         idle_timeout=int.from_bytes(value[8:10], "big"),
         hard_timeout=int.from_bytes(value[10:12], "big"),
@@ -67,7 +67,7 @@ def ofctl_text(flow: Flow) -> str:
     return f"{head}{timeouts}{match},actions={decoded.actions_text}"
 
 
-def _match(data: bytes) -> Iterator[str]:
+def _decode_match(data: bytes) -> Iterator[str]:
     while data:
         header = int.from_bytes(data[:4], "big")
         end = 4 + (header & 0xFF)
@@ -84,13 +84,13 @@ def _match(data: bytes) -> Iterator[str]:
         data = data[max(end, 4) :]
 
 
-def _instructions(data: bytes) -> str:
+def _decode_instructions(data: bytes) -> str:
     texts: list[str] = []
     while data:
         kind, length = int.from_bytes(data[:2], "big"), int.from_bytes(data[2:4], "big")
         body = data[8:length] if kind == _APPLY_ACTIONS else data[4:length]
         try:
-            texts.append(_instruction(kind, length, body, data))
+            texts.append(_decode_instruction(kind, length, body, data))
         except StructError:
             texts.append(f"instruction:0x{data.hex()}")
             break
@@ -98,7 +98,7 @@ def _instructions(data: bytes) -> str:
     return ",".join(filter(None, texts)) or "drop"
 
 
-def _instruction(kind: int, length: int, body: bytes, data: bytes) -> str:
+def _decode_instruction(kind: int, length: int, body: bytes, data: bytes) -> str:
     if len(data) >= length >= 8:
         if kind == _APPLY_ACTIONS:
             return actions_text(body)

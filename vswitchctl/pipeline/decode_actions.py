@@ -21,12 +21,12 @@ def actions_text(data: bytes) -> str:
     while data:
         length = int.from_bytes(data[2:4], "big")
         action = data[: max(length, 8)]
-        texts.append(_action(action, len(data) >= length >= 8))
+        texts.append(_decode_action(action, len(data) >= length >= 8))
         data = data[len(action) :]
     return ",".join(texts)
 
 
-def _action(action: bytes, complete: bool) -> str:
+def _decode_action(action: bytes, complete: bool) -> str:
     kind = int.from_bytes(action[:2], "big")
     try:
         decode = _ACTIONS.get(kind) if complete else None
@@ -37,13 +37,13 @@ def _action(action: bytes, complete: bool) -> str:
         return f"action:0x{action.hex()}"
 
 
-def _field(header: int) -> Field:
+def _find_field(header: int) -> Field:
     """Return the field for an OXM header. Raises KeyError if the pipeline has no such field."""
     return BY_HEADER[header & ~0x1FF]
 
 
 def _subfield(header: int, offset: int, width: int) -> str:
-    field = _field(header)
+    field = _find_field(header)
     # In ovs-ofctl, in_port has only 16 bits, and the 32-bit field is called in_port_oxm.
     name = "in_port_oxm" if field is IN_PORT else field.name
     if offset == 0 and width == field.length * 8:
@@ -51,7 +51,7 @@ def _subfield(header: int, offset: int, width: int) -> str:
     return f"{name}[{offset}]" if width == 1 else f"{name}[{offset}..{offset + width - 1}]"
 
 
-def _part(action: bytes, start: int, width: int) -> str:
+def _read_subfield(action: bytes, start: int, width: int) -> str:
     header, offset = unpack_from(">IH", action, start)
     return _subfield(header, offset, width)
 
@@ -75,7 +75,7 @@ def _set_queue(action: bytes) -> str:
 
 
 def _set_field(action: bytes) -> str:
-    field = _field(unpack_from(">I", action, 4)[0])
+    field = _find_field(unpack_from(">I", action, 4)[0])
     value = int.from_bytes(action[8 : 8 + field.length], "big")
     return f"set_field:{value_text(field, value, field.full)}->{field.name}"
 
@@ -184,14 +184,14 @@ def _learn(action: bytes, specs_at: int = 32) -> str:
         head.append(f"limit={limit}")
     if flags & 2:
         head.append("delete_learned")
-    return f"learn({','.join([*head, *_specs(action, specs_at)])})"
+    return f"learn({','.join([*head, *_decode_learn_specs(action, specs_at)])})"
 
 
 def _learn2(action: bytes) -> str:
     return _learn(action, 40)
 
 
-def _specs(action: bytes, offset: int) -> Iterator[str]:
+def _decode_learn_specs(action: bytes, offset: int) -> Iterator[str]:
     """Decode the flow_mod_spec entries of a learn action, up to the padding.
 
     Raises StructError if an entry is truncated, and KeyError if its field is unknown.
@@ -203,11 +203,11 @@ def _specs(action: bytes, offset: int) -> Iterator[str]:
             length = -(-width // 16) * 2
             src, offset = hex(int.from_bytes(action[offset : offset + length], "big")), offset + length
         else:
-            src, offset = _part(action, offset, width), offset + 6
+            src, offset = _read_subfield(action, offset, width), offset + 6
         if kind == 2:
             yield f"output:{src}"
             continue
-        dst, offset = _part(action, offset, width), offset + 6
+        dst, offset = _read_subfield(action, offset, width), offset + 6
         yield f"load:{src}->{dst}" if kind == 1 else f"{dst}={src}"
 
 

@@ -17,7 +17,7 @@ from vswitchctl.model.flow import Entry, Flow, FlowTable
 from vswitchctl.pipeline.actions import Action, names, pad, size
 from vswitchctl.pipeline.fields import Field
 from vswitchctl.pipeline.layout import Layout, Number, Part, Term, Var, joined, number
-from vswitchctl.pipeline.packer import packer
+from vswitchctl.pipeline.packer import generate_packer
 from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import BY_ID, NEXT, Table
@@ -33,7 +33,7 @@ Match = Mapping[Field | Bits, MatchValue]
 _GOTO_TABLE, _APPLY_ACTIONS, _METER = 1, 4, 6
 """The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
-_LONGEST = 0xFFFF
+_MAX_INSTRUCTION_BYTES = 0xFFFF
 """The maximum length of an OpenFlow instruction in bytes, because its length field has 16 bits."""
 
 _COOKIE = "cookie"
@@ -83,7 +83,7 @@ class _FieldMatch:
             yield self.mask.to_bytes(field.length, "big")
 
 
-def _collect(table: Table, match: Match) -> dict[str, _FieldMatch]:
+def _collect_fields(table: Table, match: Match) -> dict[str, _FieldMatch]:
     fields: dict[str, _FieldMatch] = {}
     for target, match_value in match.items():
         if target.name not in table.matches:
@@ -101,7 +101,7 @@ def _collect(table: Table, match: Match) -> dict[str, _FieldMatch]:
     return fields
 
 
-def _refuse_missing(fields: Mapping[str, _FieldMatch]) -> None:
+def _check_prerequisites(fields: Mapping[str, _FieldMatch]) -> None:
     for field_match in fields.values():
         for prerequisite in field_match.field.prereq:
             required_match = fields.get(prerequisite.field)
@@ -116,14 +116,14 @@ def _refuse_missing(fields: Mapping[str, _FieldMatch]) -> None:
                 )
 
 
-def _match(table: Table, match: Match) -> list[Part]:
-    fields = _collect(table, match)
-    _refuse_missing(fields)
+def _encode_match(table: Table, match: Match) -> list[Part]:
+    fields = _collect_fields(table, match)
+    _check_prerequisites(fields)
     ordered = sorted(fields.values(), key=lambda field_match: field_match.field.order)
     return [part for field_match in ordered for part in field_match.parts()]
 
 
-def _refuse_actions(table: Table, actions: Sequence[Action], goto: Table | None) -> None:
+def _check_actions(table: Table, actions: Sequence[Action], goto: Table | None) -> None:
     for action in actions:
         if not action.sets <= table.sets:
             refused = ", ".join(sorted(action.sets - table.sets))
@@ -148,11 +148,11 @@ def _resolve_next(table: Table) -> Table:
         raise InternalError(f"table '{table.name}' cannot use goto=NEXT, because no stage follows it")
     entry = BY_ID[stage.entry_id]
     if table.id not in stage.free_ids:
-        _refuse_actions(table, (), entry)
+        _check_actions(table, (), entry)
     return entry
 
 
-def _metered(table: Table, meter: int | Var | None) -> list[Part]:
+def _encode_meter(table: Table, meter: int | Var | None) -> list[Part]:
     """Encode the meter instruction of a flow.
 
     The meter is the first instruction, as in Open vSwitch, so no action applies to a packet over the limit.
@@ -164,12 +164,12 @@ def _metered(table: Table, meter: int | Var | None) -> list[Part]:
     return [_METER.to_bytes(2, "big") + (8).to_bytes(2, "big"), *number(4, meter, limit=0xFFFFFFFF)]
 
 
-def _instructions(actions: Sequence[Action], goto: Table | None) -> list[Part]:
+def _encode_instructions(actions: Sequence[Action], goto: Table | None) -> list[Part]:
     body = joined(part for action in actions for part in action.parts)
     parts: list[Part] = []
     if body:
         length = size(body) + 8
-        if length > _LONGEST:
+        if length > _MAX_INSTRUCTION_BYTES:
             raise InternalError(
                 f"a flow is too large for an OpenFlow message: its {len(actions)} actions need {length} bytes"
             )
@@ -179,7 +179,7 @@ def _instructions(actions: Sequence[Action], goto: Table | None) -> list[Part]:
     return parts
 
 
-class _Filled:
+class _TemplateBase:
     """The base class of flow templates, which are filled with a cookie and the values of variables.
 
     `vars` lists the variables in the order in which their values follow the cookie. `tables` names the
@@ -190,7 +190,7 @@ class _Filled:
         self.vars = variables
         self._tables = tables
         self._names = (_COOKIE, *variables)
-        self._limits = _limits(self._names, parts)
+        self._limits = _forbidden_bits(self._names, parts)
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
         """Return the cookie, followed by the values of the variables in their declared order."""
@@ -206,7 +206,9 @@ class _Filled:
         return (cookie, *[values[name] for name in self.vars])
 
 
-def _refuse(tables: str, names: Sequence[str], limits: Sequence[int], row: Sequence[int]) -> NoReturn:
+def _raise_invalid_row(
+    tables: str, names: Sequence[str], limits: Sequence[int], row: Sequence[int]
+) -> NoReturn:
     """Raise InternalError because a template received the wrong number of values or an oversized value."""
     if len(row) != len(names):
         raise InternalError(
@@ -221,7 +223,7 @@ def _refuse(tables: str, names: Sequence[str], limits: Sequence[int], row: Seque
     )
 
 
-class Template(_Filled):
+class Template(_TemplateBase):
     """A template for flows that differ only in their cookie and in the values of variables.
 
     `vars` lists the variables of the match, the actions, the meter and the priority, in this order. The
@@ -245,16 +247,18 @@ class Template(_Filled):
         meter: int | Var | None = None,
     ) -> None:
         if goto is NEXT:
-            _refuse_actions(table, actions, None)
+            _check_actions(table, actions, None)
             goto = _resolve_next(table)
         else:
-            _refuse_actions(table, actions, goto)
+            _check_actions(table, actions, goto)
         head = joined([bytes([table.id]), *number(2, priority, limit=0xFFFF)])
         mark = Number(8, 0, (Term(_COOKIE),), ((_COOKIE, (1 << 64) - 1),))
         fixed = b"".join(value.to_bytes(2, "big") for value in (idle_timeout, hard_timeout, flags))
-        key: list[Part] = [*head, *_match(table, match)]
-        value: list[Part] = [mark, fixed, *_metered(table, meter), *_instructions(actions, goto)]
-        super().__init__(f"table '{table.name}'", _declared(match, actions, meter, priority), [*key, *value])
+        key: list[Part] = [*head, *_encode_match(table, match)]
+        value: list[Part] = [mark, fixed, *_encode_meter(table, meter), *_encode_instructions(actions, goto)]
+        super().__init__(
+            f"table '{table.name}'", _variable_names(match, actions, meter, priority), [*key, *value]
+        )
         self._layout = Layout([*key, *value], self._names)
         self.table = table
         self.parts = key, value
@@ -264,7 +268,7 @@ class Template(_Filled):
         """Encode one flow. Raises InternalError if a variable is missing, unknown or too large."""
         row = self._row(cookie, values)
         if any(map(and_, row, self._limits)):
-            _refuse(self._tables, self._names, self._limits, row)
+            _raise_invalid_row(self._tables, self._names, self._limits, row)
         data = self._layout.one(row)
         return Flow(data[: self._key_size], data[self._key_size :])
 
@@ -302,12 +306,12 @@ class Template(_Filled):
             )
         if any(reduce(or_, column) & bits for column, bits in zip(columns, self._limits, strict=True)):
             invalid_rows = (row for row in zip(*columns, strict=True) if any(map(and_, row, self._limits)))
-            _refuse(self._tables, self._names, self._limits, next(invalid_rows))
+            _raise_invalid_row(self._tables, self._names, self._limits, next(invalid_rows))
         packed = self._layout.many(columns, len(columns[0]))
         return {data[: self._key_size]: data[self._key_size :] for data in packed}
 
 
-class TemplateSet(_Filled):
+class TemplateSet(_TemplateBase):
     """A set of templates whose flows are always encoded together, such as the flows of one port.
 
     All templates receive the same cookie and the same variable values. `vars` lists the variables in order of
@@ -336,11 +340,11 @@ class TemplateSet(_Filled):
         The arguments are the cookie and the variables in declared order. The function raises InternalError if
         a value is too large.
         """
-        refuse = partial(_refuse, self._tables, self._names, self._limits)
-        return packer(list(zip(self._names, self._limits, strict=True)), self._halves, refuse)
+        refuse = partial(_raise_invalid_row, self._tables, self._names, self._limits)
+        return generate_packer(list(zip(self._names, self._limits, strict=True)), self._halves, refuse)
 
 
-def _declared(match: Match, actions: Sequence[Action], *last: int | Var | None) -> tuple[str, ...]:
+def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | None) -> tuple[str, ...]:
     """Return the names of a template's variables in the order in which the caller wrote them."""
     values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
     matched = [value.name for value in values if isinstance(value, Var)]
@@ -349,7 +353,7 @@ def _declared(match: Match, actions: Sequence[Action], *last: int | Var | None) 
     )
 
 
-def _limits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
+def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
     """Return a mask of forbidden bits for each variable, so that its value fits every field that uses it."""
     allowed = dict.fromkeys(columns, -1)
     for part in parts:

@@ -19,31 +19,31 @@ FRAGMENTS = {(0, 3): "no", (1, 1): "yes", (1, 3): "first", (3, 3): "later", (0, 
 """The keywords of the field ip_frag, by value and mask. See ovs-fields(7)."""
 
 
-def _mac(value: int) -> str:
+def _format_mac(value: int) -> str:
     return value.to_bytes(6, "big").hex(":")
 
 
-def _ipv4(value: int) -> str:
+def _format_ipv4(value: int) -> str:
     return str(IPv4Address(value))
 
 
-def _ipv6(value: int) -> str:
+def _format_ipv6(value: int) -> str:
     return str(IPv6Address(value))
 
 
-def _port(value: int) -> str:
+def _format_port(value: int) -> str:
     return "LOCAL" if value == OFPP_LOCAL else str(value)
 
 
-def _style(field: Field) -> Callable[[int], str]:
+def _select_formatter(field: Field) -> Callable[[int], str]:
     if field is IN_PORT:
-        return _port
+        return _format_port
     if field.length == 6:
-        return _mac
+        return _format_mac
     if field.name in _IPV4:
-        return _ipv4
+        return _format_ipv4
     if field.name in _IPV6:
-        return _ipv6
+        return _format_ipv6
     return str if field.name in _DECIMAL else hex
 
 
@@ -62,10 +62,10 @@ def value_text(field: Field, value: int, mask: int) -> str:
     """
     if field.name == "ip_frag" and (value, mask) in FRAGMENTS:
         return FRAGMENTS[value, mask]
-    formatter = _style(field)
+    formatter = _select_formatter(field)
     if mask == field.full and not field.always_masked:
         return formatter(value)
-    if formatter in {_ipv4, _ipv6}:
+    if formatter in {_format_ipv4, _format_ipv6}:
         host_bits = (mask ^ field.full).bit_length()
         if mask == field.full >> host_bits << host_bits:
             return f"{formatter(value)}/{field.bits - host_bits}"

@@ -190,7 +190,7 @@ class Field:
         return (1 << self.bits) - 1
 
 
-def _needs(field: str, *values: int) -> Prerequisite:
+def _require(field: str, *values: int) -> Prerequisite:
     return Prerequisite(field, frozenset(values))
 
 
@@ -200,29 +200,29 @@ CT_VALID = (0x20, 0x30)
 Open vSwitch requires this match before a flow may match the fields of a connection. See ovs-fields(7).
 """
 
-_IP = (_needs("dl_type", ETH_TYPE_IPV4, ETH_TYPE_IPV6),)
-_IPV4 = (_needs("dl_type", ETH_TYPE_IPV4),)
-_IPV6 = (_needs("dl_type", ETH_TYPE_IPV6),)
-_ARP = (_needs("dl_type", ETH_TYPE_ARP),)
-_TCP, _UDP, _SCTP = ((*_IP, _needs("nw_proto", proto)) for proto in (PROTO_TCP, PROTO_UDP, PROTO_SCTP))
-_ICMP = (*_IPV4, _needs("nw_proto", PROTO_ICMP))
-_ICMPV6 = (*_IPV6, _needs("nw_proto", PROTO_ICMPV6))
+_IP = (_require("dl_type", ETH_TYPE_IPV4, ETH_TYPE_IPV6),)
+_IPV4 = (_require("dl_type", ETH_TYPE_IPV4),)
+_IPV6 = (_require("dl_type", ETH_TYPE_IPV6),)
+_ARP = (_require("dl_type", ETH_TYPE_ARP),)
+_TCP, _UDP, _SCTP = ((*_IP, _require("nw_proto", proto)) for proto in (PROTO_TCP, PROTO_UDP, PROTO_SCTP))
+_ICMP = (*_IPV4, _require("nw_proto", PROTO_ICMP))
+_ICMPV6 = (*_IPV6, _require("nw_proto", PROTO_ICMPV6))
 _TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
 # Open vSwitch accepts a match on a connection's ports without ct_nw_proto, but then omits the ports from
 # flow dumps.
 _CT_PORTS = (
     *_TRACKED,
-    _needs("ct_nw_proto", PROTO_TCP, PROTO_UDP, PROTO_SCTP, PROTO_ICMP, PROTO_ICMPV6),
+    _require("ct_nw_proto", PROTO_TCP, PROTO_UDP, PROTO_SCTP, PROTO_ICMP, PROTO_ICMPV6),
 )
-_ND = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NS, ICMPV6_NA), _needs("icmpv6_code", 0))
-_NS = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NS), _needs("icmpv6_code", 0))
-_NA = (*_ICMPV6, _needs("icmpv6_type", ICMPV6_NA), _needs("icmpv6_code", 0))
+_ND = (*_ICMPV6, _require("icmpv6_type", ICMPV6_NS, ICMPV6_NA), _require("icmpv6_code", 0))
+_NS = (*_ICMPV6, _require("icmpv6_type", ICMPV6_NS), _require("icmpv6_code", 0))
+_NA = (*_ICMPV6, _require("icmpv6_type", ICMPV6_NA), _require("icmpv6_code", 0))
 
 FIELDS: dict[str, Field] = {}
 """All fields by name, in the order in which Open vSwitch writes them in a match."""
 
 
-def _field(
+def _declare_field(
     name: str,
     oxm_class: int,
     number: int,
@@ -250,78 +250,80 @@ def _field(
     return field
 
 
-CONJ_ID = _field("conj_id", NXM, 37, 4, maskable=False)
-IN_PORT = _field("in_port", OXM, 0, 4, maskable=False)
-ETH_SRC = _field("dl_src", OXM, 4, 6, nxm=(OF, 2))
-ETH_DST = _field("dl_dst", OXM, 3, 6, nxm=(OF, 1))
+CONJ_ID = _declare_field("conj_id", NXM, 37, 4, maskable=False)
+IN_PORT = _declare_field("in_port", OXM, 0, 4, maskable=False)
+ETH_SRC = _declare_field("dl_src", OXM, 4, 6, nxm=(OF, 2))
+ETH_DST = _declare_field("dl_dst", OXM, 3, 6, nxm=(OF, 1))
 GROUP_BIT = 0x010000000000
 """The bit that marks a broadcast or multicast MAC address: the lowest bit of the first byte (IEEE 802.3)."""
-ETH_TYPE = _field("dl_type", OXM, 5, 2, maskable=False, nxm=(OF, 3))
-VLAN_VID = _field("vlan_vid", OXM, 6, 2, bits=13)
+ETH_TYPE = _declare_field("dl_type", OXM, 5, 2, maskable=False, nxm=(OF, 3))
+VLAN_VID = _declare_field("vlan_vid", OXM, 6, 2, bits=13)
 """The field with the 12-bit VLAN ID and the bit OFPVID_PRESENT (0x1000).
 
 OpenFlow 1.4 flow dumps report a VLAN tag only in this form.
 """
 VLAN_TCI = VLAN_VID
-VLAN_PCP = _field("vlan_pcp", OXM, 7, 1, bits=3, maskable=False)
-IPV4_SRC = _field("nw_src", OXM, 11, 4, nxm=(OF, 7), prereq=_IPV4)
-IPV4_DST = _field("nw_dst", OXM, 12, 4, nxm=(OF, 8), prereq=_IPV4)
-IPV6_SRC = _field("ipv6_src", OXM, 26, 16, nxm=(NXM, 19), prereq=_IPV6)
-IPV6_DST = _field("ipv6_dst", OXM, 27, 16, nxm=(NXM, 20), prereq=_IPV6)
-IP_FRAG = _field("ip_frag", NXM, 26, 1, bits=2, prereq=_IP)
-IP_DSCP = _field("ip_dscp", OXM, 8, 1, bits=6, maskable=False, prereq=_IP)
-IP_ECN = _field("nw_ecn", OXM, 9, 1, bits=2, maskable=False, nxm=(NXM, 28), prereq=_IP)
-IP_TTL = _field("nw_ttl", NXM, 29, 1, maskable=False, prereq=_IP)
-IPV6_LABEL = _field("ipv6_label", OXM, 28, 4, bits=20, nxm=(NXM, 27), prereq=_IPV6)
-IP_PROTO = _field("nw_proto", OXM, 10, 1, maskable=False, nxm=(OF, 6), prereq=_IP)
-TCP_SRC = _field("tcp_src", OXM, 13, 2, nxm=(OF, 9), prereq=_TCP)
-TCP_DST = _field("tcp_dst", OXM, 14, 2, nxm=(OF, 10), prereq=_TCP)
-TCP_FLAGS = _field("tcp_flags", EXPERIMENTER, 42, 2, bits=12, nxm=(NXM, 34), prereq=_TCP, experimenter=ONF)
+VLAN_PCP = _declare_field("vlan_pcp", OXM, 7, 1, bits=3, maskable=False)
+IPV4_SRC = _declare_field("nw_src", OXM, 11, 4, nxm=(OF, 7), prereq=_IPV4)
+IPV4_DST = _declare_field("nw_dst", OXM, 12, 4, nxm=(OF, 8), prereq=_IPV4)
+IPV6_SRC = _declare_field("ipv6_src", OXM, 26, 16, nxm=(NXM, 19), prereq=_IPV6)
+IPV6_DST = _declare_field("ipv6_dst", OXM, 27, 16, nxm=(NXM, 20), prereq=_IPV6)
+IP_FRAG = _declare_field("ip_frag", NXM, 26, 1, bits=2, prereq=_IP)
+IP_DSCP = _declare_field("ip_dscp", OXM, 8, 1, bits=6, maskable=False, prereq=_IP)
+IP_ECN = _declare_field("nw_ecn", OXM, 9, 1, bits=2, maskable=False, nxm=(NXM, 28), prereq=_IP)
+IP_TTL = _declare_field("nw_ttl", NXM, 29, 1, maskable=False, prereq=_IP)
+IPV6_LABEL = _declare_field("ipv6_label", OXM, 28, 4, bits=20, nxm=(NXM, 27), prereq=_IPV6)
+IP_PROTO = _declare_field("nw_proto", OXM, 10, 1, maskable=False, nxm=(OF, 6), prereq=_IP)
+TCP_SRC = _declare_field("tcp_src", OXM, 13, 2, nxm=(OF, 9), prereq=_TCP)
+TCP_DST = _declare_field("tcp_dst", OXM, 14, 2, nxm=(OF, 10), prereq=_TCP)
+TCP_FLAGS = _declare_field(
+    "tcp_flags", EXPERIMENTER, 42, 2, bits=12, nxm=(NXM, 34), prereq=_TCP, experimenter=ONF
+)
 """The TCP flags. From bit 0, they are FIN, SYN, RST, PSH, ACK and URG (RFC 9293 section 3.1)."""
-UDP_SRC = _field("udp_src", OXM, 15, 2, nxm=(OF, 11), prereq=_UDP)
-UDP_DST = _field("udp_dst", OXM, 16, 2, nxm=(OF, 12), prereq=_UDP)
-SCTP_SRC = _field("sctp_src", OXM, 17, 2, prereq=_SCTP)
-SCTP_DST = _field("sctp_dst", OXM, 18, 2, prereq=_SCTP)
-ICMP_TYPE = _field("icmp_type", OXM, 19, 1, maskable=False, nxm=(OF, 13), prereq=_ICMP)
-ICMP_CODE = _field("icmp_code", OXM, 20, 1, maskable=False, nxm=(OF, 14), prereq=_ICMP)
-ICMPV6_TYPE = _field("icmpv6_type", OXM, 29, 1, maskable=False, nxm=(NXM, 21), prereq=_ICMPV6)
-ICMPV6_CODE = _field("icmpv6_code", OXM, 30, 1, maskable=False, nxm=(NXM, 22), prereq=_ICMPV6)
-ND_RESERVED = _field("nd_reserved", ERIC, 1, 4, maskable=False, prereq=_ND)
+UDP_SRC = _declare_field("udp_src", OXM, 15, 2, nxm=(OF, 11), prereq=_UDP)
+UDP_DST = _declare_field("udp_dst", OXM, 16, 2, nxm=(OF, 12), prereq=_UDP)
+SCTP_SRC = _declare_field("sctp_src", OXM, 17, 2, prereq=_SCTP)
+SCTP_DST = _declare_field("sctp_dst", OXM, 18, 2, prereq=_SCTP)
+ICMP_TYPE = _declare_field("icmp_type", OXM, 19, 1, maskable=False, nxm=(OF, 13), prereq=_ICMP)
+ICMP_CODE = _declare_field("icmp_code", OXM, 20, 1, maskable=False, nxm=(OF, 14), prereq=_ICMP)
+ICMPV6_TYPE = _declare_field("icmpv6_type", OXM, 29, 1, maskable=False, nxm=(NXM, 21), prereq=_ICMPV6)
+ICMPV6_CODE = _declare_field("icmpv6_code", OXM, 30, 1, maskable=False, nxm=(NXM, 22), prereq=_ICMPV6)
+ND_RESERVED = _declare_field("nd_reserved", ERIC, 1, 4, maskable=False, prereq=_ND)
 """The 32 bits before the target address of a neighbour discovery message.
 
 In an advertisement, the bits contain the Router, Solicited and Override flags (RFC 4861 section 4.4).
 """
-ND_TARGET = _field("nd_target", OXM, 31, 16, nxm=(NXM, 23), prereq=_ND)
-ND_OPTIONS_TYPE = _field("nd_options_type", ERIC, 2, 1, maskable=False, prereq=_ND)
+ND_TARGET = _declare_field("nd_target", OXM, 31, 16, nxm=(NXM, 23), prereq=_ND)
+ND_OPTIONS_TYPE = _declare_field("nd_options_type", ERIC, 2, 1, maskable=False, prereq=_ND)
 """The type of the first option of a neighbour discovery message (RFC 4861 section 4.6.1).
 
 Type 1 contains the source's MAC address, and type 2 contains the target's MAC address.
 """
-ND_SLL = _field("nd_sll", OXM, 32, 6, nxm=(NXM, 24), prereq=_NS)
-ND_TLL = _field("nd_tll", OXM, 33, 6, nxm=(NXM, 25), prereq=_NA)
-ARP_OP = _field("arp_op", OXM, 21, 2, maskable=False, nxm=(OF, 15), prereq=_ARP)
-ARP_SPA = _field("arp_spa", OXM, 22, 4, nxm=(OF, 16), prereq=_ARP)
-ARP_TPA = _field("arp_tpa", OXM, 23, 4, nxm=(OF, 17), prereq=_ARP)
-ARP_SHA = _field("arp_sha", OXM, 24, 6, nxm=(NXM, 17), prereq=_ARP)
-ARP_THA = _field("arp_tha", OXM, 25, 6, nxm=(NXM, 18), prereq=_ARP)
-TUN_ID = _field("tun_id", OXM, 38, 8, nxm=(NXM, 16))
-TUN_SRC = _field("tun_src", NXM, 31, 4)
-TUN_DST = _field("tun_dst", NXM, 32, 4)
-REG = tuple(_field(f"reg{number}", NXM, number, 4) for number in range(16))
-PKT_MARK = _field("pkt_mark", NXM, 33, 4)
-CT_STATE = _field("ct_state", NXM, 105, 4, bits=8, always_masked=True)
+ND_SLL = _declare_field("nd_sll", OXM, 32, 6, nxm=(NXM, 24), prereq=_NS)
+ND_TLL = _declare_field("nd_tll", OXM, 33, 6, nxm=(NXM, 25), prereq=_NA)
+ARP_OP = _declare_field("arp_op", OXM, 21, 2, maskable=False, nxm=(OF, 15), prereq=_ARP)
+ARP_SPA = _declare_field("arp_spa", OXM, 22, 4, nxm=(OF, 16), prereq=_ARP)
+ARP_TPA = _declare_field("arp_tpa", OXM, 23, 4, nxm=(OF, 17), prereq=_ARP)
+ARP_SHA = _declare_field("arp_sha", OXM, 24, 6, nxm=(NXM, 17), prereq=_ARP)
+ARP_THA = _declare_field("arp_tha", OXM, 25, 6, nxm=(NXM, 18), prereq=_ARP)
+TUN_ID = _declare_field("tun_id", OXM, 38, 8, nxm=(NXM, 16))
+TUN_SRC = _declare_field("tun_src", NXM, 31, 4)
+TUN_DST = _declare_field("tun_dst", NXM, 32, 4)
+REG = tuple(_declare_field(f"reg{number}", NXM, number, 4) for number in range(16))
+PKT_MARK = _declare_field("pkt_mark", NXM, 33, 4)
+CT_STATE = _declare_field("ct_state", NXM, 105, 4, bits=8, always_masked=True)
 """The conntrack state. From bit 0, its flags are new, est, rel, rpl, inv, trk, snat and dnat.
 
 See ovs-fields(7).
 """
-CT_ZONE = _field("ct_zone", NXM, 106, 2, maskable=False)
-CT_MARK = _field("ct_mark", NXM, 107, 4)
-CT_LABEL = _field("ct_label", NXM, 108, 16)
-CT_NW_PROTO = _field("ct_nw_proto", NXM, 119, 1, maskable=False, prereq=_TRACKED)
-CT_TP_SRC = _field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
-CT_TP_DST = _field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
+CT_ZONE = _declare_field("ct_zone", NXM, 106, 2, maskable=False)
+CT_MARK = _declare_field("ct_mark", NXM, 107, 4)
+CT_LABEL = _declare_field("ct_label", NXM, 108, 16)
+CT_NW_PROTO = _declare_field("ct_nw_proto", NXM, 119, 1, maskable=False, prereq=_TRACKED)
+CT_TP_SRC = _declare_field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
+CT_TP_DST = _declare_field("ct_tp_dst", NXM, 125, 2, prereq=_CT_PORTS)
 """The ports of a connection in its original direction. For ICMP, the fields hold the type and the code."""
-METADATA = _field("metadata", OXM, 2, 8)
+METADATA = _declare_field("metadata", OXM, 2, 8)
 
 BY_HEADER: dict[int, Field] = {
     header & ~0x1FF: field for field in FIELDS.values() for header in (field.header, field.action_header)

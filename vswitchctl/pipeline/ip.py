@@ -34,14 +34,14 @@ ICMP, TCP, UDP, ICMPV6, SCTP = 1, 6, 17, 58, 132
 NAMES = {ICMP: "icmp", TCP: "tcp", UDP: "udp", ICMPV6: "icmpv6", SCTP: "sctp"}
 """Maps IP protocol numbers to the protocol names that topology files use."""
 
-_PORTED = frozenset({TCP, UDP, SCTP})
+_PROTOCOLS_WITH_PORTS = frozenset({TCP, UDP, SCTP})
 
 _EXTENSIONS = frozenset({0, 43, 60})
 """The IPv6 extension headers for hop-by-hop options, routing and destination options.
 
 Their length field counts units of 8 bytes, and excludes the first unit (RFC 8200 section 4).
 """
-_FRAGMENT, _MOST_EXTENSIONS = 44, 8
+_FRAGMENT, _MAX_EXTENSIONS = 44, 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
         return None
     (length,) = unpack_from(">H", ip, 4)
     packet = ip[: 40 + length]
-    upper = _upper_layer(packet)
+    upper = _find_upper_layer(packet)
     if upper is None:
         return None
     protocol, offset, first = upper
@@ -105,14 +105,14 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
     )  # fmt: skip
 
 
-def _upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
+def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
     """Skip the IPv6 extension headers, and return the upper-layer protocol and its offset.
 
     The third value is false for a non-first fragment. Return None if the headers are truncated or too
     numerous.
     """
     protocol, offset, first = whole[6], 40, True
-    for _ in range(_MOST_EXTENSIONS):
+    for _ in range(_MAX_EXTENSIONS):
         if protocol not in _EXTENSIONS and protocol != _FRAGMENT:
             return protocol, offset, first
         if offset + 8 > len(whole):
@@ -131,12 +131,12 @@ def frame_words(frame: bytes) -> str:
     """Describe a frame for a log message, for example as 'tcp 10.1.0.21:40000 > 10.1.0.11:80'."""
     packet = read_ip(frame)
     if packet is None:
-        return _not_ip(frame)
+        return _describe_other_frame(frame)
     src, dst = str(ip_address(packet.src)), str(ip_address(packet.dst))
     name = NAMES.get(packet.protocol, f"protocol {packet.protocol}")
     if not packet.first:
         return f"{name} {src} > {dst} (non-first fragment)"
-    if packet.protocol in _PORTED and len(packet.payload) >= 4:
+    if packet.protocol in _PROTOCOLS_WITH_PORTS and len(packet.payload) >= 4:
         ports = unpack_from(">HH", packet.payload)
         if packet.version == 6:
             src, dst = f"[{src}]", f"[{dst}]"
@@ -146,7 +146,7 @@ def frame_words(frame: bytes) -> str:
     return f"{name} {src} > {dst}"
 
 
-def _not_ip(frame: bytes) -> str:
+def _describe_other_frame(frame: bytes) -> str:
     if len(frame) < ETHERNET:
         return f"a frame of {len(frame)} bytes"
     ethertype = int.from_bytes(frame[12:ETHERNET], "big")

@@ -38,7 +38,7 @@ CT_STATE = b"\x00\x01\xd3"
 The value of this match matters, because a datapath may support only some of the state flags.
 """
 
-LAYOUTS = 16
+MAX_CACHED_LAYOUTS = 16
 """The maximum number of cached byte layouts for flows with the same table and the same lengths.
 
 If the values of an action affect datapath support, each flow has its own layout. Searching all these layouts
@@ -53,10 +53,10 @@ def kind(key: FlowKey, value: FlowValue) -> Kind:
 
     A datapath either accepts or refuses all flows of one kind.
     """
-    return key[0], _fields(key), _instructions(value[HEAD:])
+    return key[0], _match_signature(key), _instruction_signature(value[HEAD:])
 
 
-def _fields(key: FlowKey) -> bytes:
+def _match_signature(key: FlowKey) -> bytes:
     """Return the OXM headers of a flow's match fields, and the value of a ct_state match.
 
     The last byte of a header is the field's length (OpenFlow 1.4.1 section 7.2.3.2).
@@ -70,21 +70,21 @@ def _fields(key: FlowKey) -> bytes:
     return fields
 
 
-def _instructions(data: bytes) -> bytes:
+def _instruction_signature(data: bytes) -> bytes:
     instructions = []
-    for instruction in _parts(data):
+    for instruction in _split_items(data):
         if instruction[:2] == APPLY_ACTIONS:
-            instructions += [_action(action) for action in _parts(instruction[8:])]
+            instructions += [_action_signature(action) for action in _split_items(instruction[8:])]
         elif instruction[:2] != METER:
             instructions.append(instruction)
     return b"".join(instructions)
 
 
-def _action(action: bytes) -> bytes:
-    return action[: _telling(action)]
+def _action_signature(action: bytes) -> bytes:
+    return action[: _significant_length(action)]
 
 
-def _telling(action: bytes) -> int:
+def _significant_length(action: bytes) -> int:
     """Return how many leading bytes of an action determine whether a datapath supports the action.
 
     For an output action, the count includes the first byte of the port, which shows whether the port is
@@ -113,13 +113,13 @@ class Kinds:
             if layout.unpack(data) == signature:
                 return flow_kind
         flow_kind = kind(key, value)
-        if len(candidates) < LAYOUTS:
-            layout = _layout(key, value)
+        if len(candidates) < MAX_CACHED_LAYOUTS:
+            layout = _build_layout(key, value)
             candidates.append((layout, layout.unpack(data), flow_kind))
         return flow_kind
 
 
-def _layout(key: FlowKey, value: FlowValue) -> Struct:
+def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
     """Return a `Struct` that extracts the bytes that classify a flow from its joined key and value.
 
     The extracted bytes include all length fields.
@@ -130,16 +130,16 @@ def _layout(key: FlowKey, value: FlowValue) -> Struct:
         formats.append(f"{size}s" if key[start : start + 3] == CT_STATE else f"4s{size - 4}x")
         start += size
     formats.append(f"{len(key) - start + HEAD}x")
-    for instruction in _parts(value[HEAD:]):
+    for instruction in _split_items(value[HEAD:]):
         if instruction[:2] == APPLY_ACTIONS:
-            sizes = [(_telling(action), len(action)) for action in _parts(instruction[8:])]
+            sizes = [(_significant_length(action), len(action)) for action in _split_items(instruction[8:])]
             formats += ["8s", *(f"{significant}s{size - significant}x" for significant, size in sizes)]
         else:
             formats.append("4s4x" if instruction[:2] == METER else f"{len(instruction)}s")
     return Struct("".join(formats))
 
 
-def _parts(data: bytes) -> Iterator[bytes]:
+def _split_items(data: bytes) -> Iterator[bytes]:
     """Split a list of encoded instructions or actions. Each item begins with its type and its length."""
     while data:
         length = max(8, int.from_bytes(data[2:4], "big"))
@@ -147,15 +147,15 @@ def _parts(data: bytes) -> Iterator[bytes]:
         data = data[length:]
 
 
-def unmetered(value: FlowValue) -> FlowValue:
+def remove_meter(value: FlowValue) -> FlowValue:
     """Return a flow without its meter instruction. A bridge refuses a flow whose meter does not exist."""
-    instructions = (instruction for instruction in _parts(value[HEAD:]) if instruction[:2] != METER)
+    instructions = (instruction for instruction in _split_items(value[HEAD:]) if instruction[:2] != METER)
     return value[:HEAD] + b"".join(instructions)
 
 
-def by_action(value: FlowValue) -> Iterator[tuple[bytes, FlowValue]]:
+def split_by_action(value: FlowValue) -> Iterator[tuple[bytes, FlowValue]]:
     """Yield each action of a flow, together with a copy of the flow that has only that action."""
-    for instruction in _parts(value[HEAD:]):
-        for action in _parts(instruction[8:]) if instruction[:2] == APPLY_ACTIONS else ():
+    for instruction in _split_items(value[HEAD:]):
+        for action in _split_items(instruction[8:]) if instruction[:2] == APPLY_ACTIONS else ():
             length = (8 + len(action)).to_bytes(2, "big")
             yield action, value[:HEAD] + APPLY_ACTIONS + length + bytes(4) + action

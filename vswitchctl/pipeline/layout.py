@@ -75,7 +75,7 @@ def joined(parts: Iterable[Part]) -> list[Part]:
 _FORMAT = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
-def _split(parts: Sequence[Part]) -> Iterator[Part]:
+def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
     """Convert the numbers in a layout to sizes that `Struct` can pack.
 
     A 6-byte number absorbs the two constant bytes before it. A 16-byte number becomes two 8-byte numbers.
@@ -105,7 +105,7 @@ def _split(parts: Sequence[Part]) -> Iterator[Part]:
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
     """Return the `Struct` that packs a layout, and the byte strings and numbers that are its arguments."""
-    items = list(_split(parts))
+    items = list(_to_packable_sizes(parts))
     formats = (f"{len(item)}s" if isinstance(item, bytes) else _FORMAT[item.size] for item in items)
     return Struct(">" + "".join(formats)), items
 
@@ -120,12 +120,14 @@ class Layout:
     def __init__(self, parts: Sequence[Part], names: Sequence[str]) -> None:
         index = {name: position for position, name in enumerate(names)}
         self._struct, items = packed(parts)
-        self._items = [item if isinstance(item, bytes) else _numbers(item, index) for item in items]
+        self._items = [
+            item if isinstance(item, bytes) else _build_column_function(item, index) for item in items
+        ]
         # The arguments of `Struct.pack` are selected from one tuple. That tuple contains the flow's
         # variables, then the numbers computed from the variables, and then the constant bytes.
-        numbers = [item for item in items if isinstance(item, Number) and not _plain(item)]
+        numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
         derived = {(item.base, item.terms): item for item in numbers}
-        self._worked_out = [_single(item, index) for item in derived.values()]
+        self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
         self._constants: tuple[Any, ...] = tuple(
             dict.fromkeys(item for item in items if isinstance(item, bytes))
         )
@@ -137,7 +139,7 @@ class Layout:
                 item
                 if isinstance(item, bytes)
                 else item.terms[0].var
-                if _plain(item)
+                if _is_plain_variable(item)
                 else (item.base, item.terms)
             ]
             for item in items
@@ -145,8 +147,8 @@ class Layout:
         self._pick = picker(places)
 
     def one(self, values: tuple[int, ...]) -> bytes:
-        if self._worked_out:
-            values += tuple([compute(values) for compute in self._worked_out])
+        if self._derived_functions:
+            values += tuple([compute(values) for compute in self._derived_functions])
         return self._struct.pack(*self._pick(values + self._constants))
 
     def many(self, columns: Sequence[Column], rows: int) -> Iterator[bytes]:
@@ -162,11 +164,11 @@ def picker(places: Sequence[int]) -> Callable[[tuple[Any, ...]], tuple[Any, ...]
     return lambda values: tuple(values[place] for place in places)
 
 
-def _plain(item: Number) -> bool:
+def _is_plain_variable(item: Number) -> bool:
     return not item.base and len(item.terms) == 1 and item.terms[0][1:] == (0, 0, -1)
 
 
-def _single(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
+def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
     """Return a function that computes an encoded number from the template variables of one flow."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
@@ -179,20 +181,20 @@ def _single(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], in
     def value(values: Sequence[int]) -> int:
         result = base
         for position, left, right, mask in terms:
-            result |= _place(values[position], left, right, mask)
+            result |= _shift_and_mask(values[position], left, right, mask)
         return result
 
     return value
 
 
-def _place(value: int, left: int, right: int, mask: int) -> int:
+def _shift_and_mask(value: int, left: int, right: int, mask: int) -> int:
     return ((value >> right if right >= 0 else value << -right) << left) & mask
 
 
-def _numbers(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]], Column]:
+def _build_column_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]], Column]:
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
-    if _plain(item):
+    if _is_plain_variable(item):
         return lambda columns, position=terms[0][0]: columns[position]  # type: ignore[misc]
 
     def values(columns: Sequence[Column]) -> Column:
@@ -200,10 +202,10 @@ def _numbers(item: Number, index: dict[str, int]) -> Callable[[Sequence[Column]]
         if (right, mask) == (0, -1):
             result = [base | value << left for value in columns[position]]
         else:
-            result = [base | _place(value, left, right, mask) for value in columns[position]]
+            result = [base | _shift_and_mask(value, left, right, mask) for value in columns[position]]
         for position, left, right, mask in other_terms:
             result = [
-                partial | _place(value, left, right, mask)
+                partial | _shift_and_mask(value, left, right, mask)
                 for partial, value in zip(result, columns[position], strict=True)
             ]
         return result

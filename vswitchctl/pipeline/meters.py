@@ -21,14 +21,14 @@ _DROP = 1
 _BAND = Struct(">HHII4x")
 """The layout of a drop band (ofp_meter_band_drop), which has a type, a length, a rate and a burst size."""
 
-_MOST = 0xFFFFFFFF
+_MAX_VALUE = 0xFFFFFFFF
 
 
-def _meter(unit: int, rate: int, burst: int) -> MeterValue:
-    if not (0 < rate <= _MOST and 0 < burst <= _MOST):
+def _encode_meter(unit: int, rate: int, burst: int) -> MeterValue:
+    if not (0 < rate <= _MAX_VALUE and 0 < burst <= _MAX_VALUE):
         raise InternalError(
             f"cannot create a meter with rate {rate} and burst size {burst}: both values must be "
-            f"between 1 and {_MOST}"
+            f"between 1 and {_MAX_VALUE}"
         )
     return (unit | BURST).to_bytes(2, "big") + _BAND.pack(_DROP, _BAND.size, rate, burst)
 
@@ -38,12 +38,12 @@ def bits(rate: int, burst: int) -> MeterValue:
 
     A kilobit is 1000 bits.
     """
-    return _meter(KBPS, rate, burst)
+    return _encode_meter(KBPS, rate, burst)
 
 
 def packets(rate: int, burst: int) -> MeterValue:
     """Return a meter that allows `rate` packets per second and a burst of `burst` packets."""
-    return _meter(PKTPS, rate, burst)
+    return _encode_meter(PKTPS, rate, burst)
 
 
 def meter_parts(value: MeterValue) -> tuple[str, int, int] | None:

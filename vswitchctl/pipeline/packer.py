@@ -18,7 +18,7 @@ from vswitchctl.pipeline.layout import Number, Part, packed
 Refuse = Callable[[tuple[int, ...]], NoReturn]
 
 
-def packer(
+def generate_packer(
     limits: Sequence[tuple[str, int]], halves: Sequence[tuple[Part, ...]], refuse: Refuse
 ) -> Callable[..., Iterator[Entry]]:
     """Generate a function that accepts the values of template variables and returns encoded flows.
@@ -32,19 +32,19 @@ def packer(
     values = {name: f"value{index}" for index, (name, _) in enumerate(limits)}
     wide = [f"{values[name]} & {bits}" for name, bits in limits if bits]
     constants = {item: f"bytes{index}" for index, item in enumerate(items) if isinstance(item, bytes)}
-    texts = [constants[item] if isinstance(item, bytes) else _expression(item, values) for item in items]
+    texts = [constants[item] if isinstance(item, bytes) else _number_source(item, values) for item in items]
     numbers = {text: f"number{index}" for index, text in enumerate(texts) if " " in text}
     names = [distinct[half] for half in halves]
     source = f"""
 def of(*row):
     if len(row) != {len(values)}:
         refuse(row)
-    {_tuple(values.values())} = row
+    {_tuple_source(values.values())} = row
     if {" or ".join(wide) or False}:
         refuse(row)
     {"; ".join(f"{name} = {text}" for text, name in numbers.items())}
-    {_tuple(distinct.values())} = unpack(pack({", ".join(numbers.get(text, text) for text in texts)}))
-    return iter({_tuple(map(_tuple, zip(names[::2], names[1::2], strict=True)))})
+    {_tuple_source(distinct.values())} = unpack(pack({", ".join(numbers.get(text, text) for text in texts)}))
+    return iter({_tuple_source(map(_tuple_source, zip(names[::2], names[1::2], strict=True)))})
 """
     splitter = Struct("".join(f"{size(half)}s" for half in distinct))
     scope: dict[str, Any] = {name: item for item, name in constants.items()}
@@ -54,11 +54,11 @@ def of(*row):
     return cast("Callable[..., Iterator[Entry]]", scope.pop("of"))
 
 
-def _tuple(texts: Iterable[str | Sequence[str]]) -> str:
+def _tuple_source(texts: Iterable[str | Sequence[str]]) -> str:
     return f"({''.join(f'{text}, ' for text in texts)})"
 
 
-def _expression(number: Number, values: dict[str, str]) -> str:
+def _number_source(number: Number, values: dict[str, str]) -> str:
     terms = [str(number.base)] if number.base else []
     for name, left, right, mask in number.terms:
         text = values[name]

@@ -15,12 +15,12 @@ _RULE = re.compile(r"^( *)(\d+)\. (?:(No match)\.|(?:(.*), )?priority (\d+)(?:, 
 _BRIDGE = re.compile(r'^( *)bridge\("([^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
 _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
-_NUMBER = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
+_TUNNEL_ID = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
 _FORK = re.compile(r"forked pipeline will be resumed at table (\d+)")
 _SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
 """Matches the heading of a trace section. The heading has several lines if Open vSwitch simulates NAT."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
-_MEASURE = re.compile(r"check_pkt_larger\((\d+)\)->")
+_LENGTH_CHECK = re.compile(r"check_pkt_larger\((\d+)\)->")
 _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
 """Matches the message for a packet dropped on a mirror port (xlate_actions in ofproto-dpif-xlate.c)."""
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
@@ -66,7 +66,7 @@ class Fork(NamedTuple):
     step: int
 
 
-class Measured(NamedTuple):
+class LengthCheck(NamedTuple):
     """A point at which a trace branches on the packet's length.
 
     `step` is the index of the trace step that checks the length, and `table` is the table in which the packet
@@ -97,12 +97,12 @@ class Traced:
     outputs: tuple[Output, ...]
     forks: tuple[Fork, ...]
     commits: frozenset[int]
-    measured: Measured | None = None
+    measured: LengthCheck | None = None
     mirror_port: str = ""
 
 
 @dataclass
-class _Level:
+class _BridgeState:
     """The parser's state for one bridge of a trace. A patch port nests another bridge inside this bridge.
 
     `step` is the index of the last matched flow. `bodies` maps the indentation of action lines to the index
@@ -119,16 +119,16 @@ class _Level:
 
 
 @dataclass
-class _Reader:
+class _TraceParser:
     in_port: int
     steps: list[TraceStep] = field(default_factory=list)
     actions: list[list[str]] = field(default_factory=list)
     outputs: list[Output] = field(default_factory=list)
     forks: list[tuple[str, int, int]] = field(default_factory=list)
-    levels: list[_Level] = field(default_factory=list)
+    levels: list[_BridgeState] = field(default_factory=list)
     measures: tuple[int, int] | None = None
     long: bool = False
-    measured: Measured | None = None
+    measured: LengthCheck | None = None
     punt_column: int | None = None
 
     def line(self, line: str) -> None:
@@ -163,7 +163,7 @@ class _Reader:
         is indented like an action. The remaining actions of the checking flow are printed again between the
         branches.
         """
-        if length_check := _MEASURE.match(text):
+        if length_check := _LENGTH_CHECK.match(text):
             self.measures, self.long = (indent, int(length_check[1])), False
         elif self.measures is not None and text:
             column, max_length = self.measures
@@ -172,7 +172,7 @@ class _Reader:
             elif not self.long and (rule := _RULE.match(line)):
                 self.long = True
                 if len(self.levels) == 1:
-                    self.measured = Measured(max_length, len(self.steps) - 1, int(rule[2]))
+                    self.measured = LengthCheck(max_length, len(self.steps) - 1, int(rule[2]))
         return self.long
 
     def _leave(self, indent: int) -> None:
@@ -182,7 +182,7 @@ class _Reader:
 
     def _enter(self, indent: int, bridge: str) -> None:
         self._leave(indent)
-        self.levels.append(_Level(bridge, indent, self.levels[-1].vid if self.levels else None))
+        self.levels.append(_BridgeState(bridge, indent, self.levels[-1].vid if self.levels else None))
 
     def _rule(self, match: re.Match[str]) -> None:
         level = self.levels[-1]
@@ -215,7 +215,7 @@ class _Reader:
             self.outputs.append(Output(level.bridge, self.in_port, level.vid, step))
         if tag := _TAG.match(text):
             level.vid = int(tag[1]) & 0xFFF
-        elif tunnel_id := _NUMBER.match(text):
+        elif tunnel_id := _TUNNEL_ID.match(text):
             level.vni = int(tunnel_id[1], 0)
         elif text == "pop_vlan":
             level.vid = None
@@ -233,18 +233,18 @@ def parse_trace(text: str) -> Traced:
     the text is not a trace.
     """
     first, *rest = _SECTION.split(f"\n{text}")
-    flow = _after("Flow: ", first)
+    flow = _text_after("Flow: ", first)
     if flow is None:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
     port = re.search(r"in_port=(\d+)", flow)
-    reader = _Reader(int(port[1]) if port else 0)
+    reader = _TraceParser(int(port[1]) if port else 0)
     for line in first.split("\nFinal flow:")[0].split("\n"):
         reader.line(line)
-    final = _after("Final flow: ", first) or "unchanged"
+    final = _text_after("Final flow: ", first) or "unchanged"
     # Open vSwitch prints recirculations in the order of their creation, so the first sections belong to the
     # path that was just parsed.
     branches = [
-        _after("Flow: ", branch) or flow
+        _text_after("Flow: ", branch) or flow
         for head, branch in zip(rest[::2], rest[1::2], strict=False)
         if "recirc" in head
     ]
@@ -262,24 +262,26 @@ def parse_trace(text: str) -> Traced:
         tuple(steps),
         tuple(reader.outputs),
         tuple(forks),
-        frozenset(map(int, _COMMIT.findall(_after("Datapath actions: ", first) or ""))),
+        frozenset(map(int, _COMMIT.findall(_text_after("Datapath actions: ", first) or ""))),
         reader.measured,
         mirror[1] if (mirror := _MIRROR.search(first)) else "",
     )
 
 
-def _after(word: str, text: str) -> str | None:
+def _text_after(word: str, text: str) -> str | None:
     match = re.search(rf"^{word}(.*)$", text, re.MULTILINE)
     return match[1] if match else None
 
 
-_OPTIONS = frozenset({"nd_sll", "nd_tll"})
+_ND_OPTIONS = frozenset({"nd_sll", "nd_tll"})
 """The link-layer address options of neighbour discovery.
 
 A solicitation has nd_sll, and an advertisement has nd_tll. A trace prints the unused option as zeroes.
 """
 
-_IDLE = frozenset({"eth", "recirc_id", "in_port", "vlan_tci", "dl_vlan", "dl_vlan_pcp", "vlan_tci1"})
+_BRIDGE_LOCAL_FIELDS = frozenset(
+    {"eth", "recirc_id", "in_port", "vlan_tci", "dl_vlan", "dl_vlan_pcp", "vlan_tci1"}
+)
 
 
 def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
@@ -297,10 +299,10 @@ def headers(flow: str, *, registers: bool = False) -> dict[str, str]:
     fields = {}
     for name, value in words.items():
         if (
-            name in _IDLE
+            name in _BRIDGE_LOCAL_FIELDS
             or name.startswith("ct_")
             or (name.startswith(("reg", "xreg", "metadata")) and not registers)
-            or (name in _OPTIONS and not value.strip("0:"))
+            or (name in _ND_OPTIONS and not value.strip("0:"))
         ):
             continue
         if is_icmpv6 and name in ("icmp_type", "icmp_code"):

@@ -45,7 +45,7 @@ class Names:
 
 _ETHERNET = {hex(ETH_TYPE_IPV4): "IPv4", f"{ETH_TYPE_ARP:#x}": "ARP", hex(ETH_TYPE_IPV6): "IPv6"}
 _PROTOCOLS = {"1": "ICMP", "6": "TCP", "17": "UDP", "58": "ICMPv6", "132": "SCTP"}
-_WORDS = {
+_PROTOCOL_KEYWORDS = {
     "ip": "IPv4", "ipv6": "IPv6", "arp": "ARP", "icmp": "ICMP", "icmp6": "ICMPv6", "tcp": "TCP over IPv4",
     "tcp6": "TCP over IPv6", "udp": "UDP over IPv4", "udp6": "UDP over IPv6", "sctp": "SCTP over IPv4",
     "sctp6": "SCTP over IPv6",
@@ -80,14 +80,14 @@ def _field_words(name: str, value: str, names: Names) -> str:
     if name.startswith("reg") or name == "metadata":
         return _register_words(name, value, names)
     if name == "in_port":
-        return f"in by {_port(value, names)}"
-    describe = _FIELDS.get(name)
+        return f"in by {_port_name(value, names)}"
+    describe = _FIELD_FORMATTERS.get(name)
     return f"{name} {value}".strip() if describe is None else describe(value)
 
 
 def _register_words(name: str, text: str, names: Names) -> str:
     value, _, mask = text.partition("/")
-    number, mask_bits = _number(value), _number(mask) if mask else -1
+    number, mask_bits = _parse_number(value), _parse_number(mask) if mask else -1
     parts = [bits for bits in REGISTERS.values() if bits.field.name == name and bits.mask & mask_bits]
     if not parts:
         return f"{name} {text}"
@@ -98,7 +98,7 @@ def _value_words(bits: Bits, value: int, names: Names) -> str:
     if bits in (NETWORK, ROUTED_FROM):
         return f"{bits.name.replace('_', ' ')} {names.networks.get(value, value)}"
     if bits is OUT_PORT:
-        return f"out by {_port(str(value), names)}" if value else "no port chosen"
+        return f"out by {_port_name(str(value), names)}" if value else "no port chosen"
     if bits is ACL_SET:
         return f"ACLs {names.sets.get(value, hex(value))}"
     if bits is ROUTER:
@@ -123,7 +123,7 @@ def _state_words(text: str) -> str:
         flags = sum(1 << bit for bit, name in enumerate(_FLAGS) if f"+{name}" in text)
         mask_bits = flags | sum(1 << bit for bit, name in enumerate(_FLAGS) if f"-{name}" in text)
     else:
-        flags, mask_bits = _number(value), _number(mask)
+        flags, mask_bits = _parse_number(value), _parse_number(mask)
     words = [
         word if flags >> bit & 1 else f"not {word}"
         for bit, word in enumerate(_STATES)
@@ -161,13 +161,13 @@ def _action_words(action: str, names: Names) -> str:
         return ""
     kind, _, rest = action.partition(":")
     if kind == "goto_table":
-        return f"then {table_word(_number(rest))}"
+        return f"then {table_word(_parse_number(rest))}"
     if kind == "output":
         is_register = rest.startswith("reg")
-        return "send the packet to the selected port" if is_register else f"out by {_port(rest, names)}"
+        return "send the packet to the selected port" if is_register else f"out by {_port_name(rest, names)}"
     if kind == "load" and (loaded := _load_words(rest, names)):
         return loaded
-    for pattern, words in _CALLS:
+    for pattern, words in _ACTION_FORMATTERS:
         if match := pattern.match(action):
             return words(match, names)
     return action
@@ -181,7 +181,7 @@ def _load_words(text: str, names: Names) -> str:
     first = int(match[2] or 0)
     for bits in REGISTERS.values():
         if bits.field.name == match[1] and bits.offset == first:
-            return _value_words(bits, _number(value), names)
+            return _value_words(bits, _parse_number(value), names)
     return ""
 
 
@@ -204,7 +204,7 @@ def _ct_words(match: re.Match[str], _: Names) -> str:
 
 
 def _controller_words(match: re.Match[str], _: Names) -> str:
-    words = _punt_words(_number("0x" + match[1][3:5]))
+    words = _punt_words(_parse_number("0x" + match[1][3:5]))
     return f"{words}, limited by meter {match[2]}" if match[2] else words
 
 
@@ -217,7 +217,7 @@ def _punt_words(number: int) -> str:
 
 
 def _vlan_words(value: str) -> str:
-    return f"VLAN {_number(value) & 0xFFF}" if _number(value) else "untagged"
+    return f"VLAN {_parse_number(value) & 0xFFF}" if _parse_number(value) else "untagged"
 
 
 _MARKS = (
@@ -232,40 +232,40 @@ _MARKS = (
 def _mark_words(value: str) -> str:
     """Describe a ct_mark match in words, such as 'connection ended'."""
     value_text, _, mask = value.partition("/")
-    bits, mask_bits = _number(value_text), _number(mask or "0xffffffff")
+    bits, mask_bits = _parse_number(value_text), _parse_number(mask or "0xffffffff")
     return "connection " + ", ".join(yes if bits & bit else no for bit, yes, no in _MARKS if mask_bits & bit)
 
 
-def _always(words: str) -> Callable[[str], str]:
+def _constant_formatter(words: str) -> Callable[[str], str]:
     return lambda _: words
 
 
-def _after(words: str) -> Callable[[str], str]:
+def _prefix_formatter(words: str) -> Callable[[str], str]:
     return lambda value: f"{words} {value}"
 
 
 _PORTS = ("tcp", "udp", "sctp", "ct_tp", "tp")
-_FIELDS: dict[str, Callable[[str], str]] = {
-    **{name: _after(words) for name, words in _ADDRESSES.items()},
-    **{f"{kind}_dst": lambda value: f"to port {_decimal(value)}" for kind in _PORTS},
-    **{f"{kind}_src": lambda value: f"from port {_decimal(value)}" for kind in _PORTS},
-    **{name: _always(word) for name, word in _WORDS.items()},
-    "dl_vlan": _after("VLAN"),
+_FIELD_FORMATTERS: dict[str, Callable[[str], str]] = {
+    **{name: _prefix_formatter(words) for name, words in _ADDRESSES.items()},
+    **{f"{kind}_dst": lambda value: f"to port {_to_decimal(value)}" for kind in _PORTS},
+    **{f"{kind}_src": lambda value: f"from port {_to_decimal(value)}" for kind in _PORTS},
+    **{name: _constant_formatter(word) for name, word in _PROTOCOL_KEYWORDS.items()},
+    "dl_vlan": _prefix_formatter("VLAN"),
     "dl_type": lambda value: _ETHERNET.get(value, f"dl_type {value}"),
     "nw_proto": lambda value: _PROTOCOLS.get(value, f"protocol {value}"),
-    "ct_nw_proto": lambda value: _PROTOCOLS.get(_decimal(value), f"protocol {value}"),
+    "ct_nw_proto": lambda value: _PROTOCOLS.get(_to_decimal(value), f"protocol {value}"),
     "vlan_vid": _vlan_words,
     "vlan_tci": _vlan_words,
     "ct_state": _state_words,
     "ct_mark": _mark_words,
     "ip_frag": lambda value: "non-first fragment" if value == "0x2/0x2" else f"fragment {value}",
-    "icmp_type": _after("type"),
-    "icmpv6_type": _after("type"),
-    "icmp_code": _after("code"),
-    "icmpv6_code": _after("code"),
+    "icmp_type": _prefix_formatter("type"),
+    "icmpv6_type": _prefix_formatter("type"),
+    "icmp_code": _prefix_formatter("code"),
+    "icmpv6_code": _prefix_formatter("code"),
     "arp_op": lambda value: {"1": "request", "2": "reply"}.get(value, f"arp_op {value}"),
 }
-_CALLS = (
+_ACTION_FORMATTERS = (
     (
         re.compile(r"resubmit\(,(\d+)\)$"),
         lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
@@ -279,7 +279,7 @@ _CALLS = (
     (re.compile(r"controller\(userdata=([\da-f.]+)(?:,meter_id=(\d+))?\)$"), _controller_words),
     (
         re.compile(rf"set_field:(\w+)/0xffff->{PUNT_REASON.field.name}$"),
-        lambda match, names: _value_words(PUNT_REASON, _number(match[1]), names),
+        lambda match, names: _value_words(PUNT_REASON, _parse_number(match[1]), names),
     ),
     (re.compile(r"meter:(\d+)$"), lambda match, _: f"apply meter {match[1]}"),
     (
@@ -287,7 +287,10 @@ _CALLS = (
         lambda match, _: f"use queue {match[1]} if the output port has that queue",
     ),
     (re.compile(r"push_vlan:.*"), lambda match, _: ""),
-    (re.compile(r"set_field:(\w+)->vlan_vid$"), lambda match, _: f"add VLAN tag {_number(match[1]) & 0xFFF}"),
+    (
+        re.compile(r"set_field:(\w+)->vlan_vid$"),
+        lambda match, _: f"add VLAN tag {_parse_number(match[1]) & 0xFFF}",
+    ),
     (re.compile(r"pop_vlan$"), lambda match, _: "remove VLAN tag"),
     (
         re.compile(r"check_pkt_larger\((\d+)\)->.*"),
@@ -298,18 +301,18 @@ _CALLS = (
 )
 
 
-def _port(text: str, names: Names) -> str:
-    number = _number(text)
+def _port_name(text: str, names: Names) -> str:
+    number = _parse_number(text)
     return names.ports.get(number, f"port {text}")
 
 
-def _decimal(text: str) -> str:
+def _to_decimal(text: str) -> str:
     """Convert a number to decimal, because Open vSwitch prints the ports of connections in hexadecimal."""
     value, slash, mask = text.partition("/")
-    return f"{_number(value)}/{mask}" if slash else str(_number(value))
+    return f"{_parse_number(value)}/{mask}" if slash else str(_parse_number(value))
 
 
-def _number(text: str) -> int:
+def _parse_number(text: str) -> int:
     """Parse a decimal or hexadecimal number and ignore its mask. Return 0 if the text is not a number."""
     try:
         return int(text.partition("/")[0], 0)

@@ -13,17 +13,17 @@ ZoneUse = tuple[int, int]
 
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
-_LOAD = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
+_LOAD_ZONE_PREFIX = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
 """The encoded action that loads the zone register, without the value in its last 8 bytes.
 
 See NXAST_REG_LOAD in ovs-actions(7).
 """
 
-_INSTRUCTIONS = 14
+_INSTRUCTIONS_OFFSET = 14
 """The byte offset of the instructions in an encoded flow value. See `model.flow`."""
 
 
-def into_zones(flows: FlowTable) -> FlowTable:
+def select_zone_flows(flows: FlowTable) -> FlowTable:
     """Return the flows of the tables that send packets into a conntrack zone."""
     return {key: flows[key] for key in flows if key[0] in _TABLES}
 
@@ -32,22 +32,22 @@ def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
     """Return the conntrack zone that a flow selects and its owner's cookie, or None if it selects no zone."""
     if table_id(key) not in _TABLES:
         return None
-    offset = value.find(_LOAD, _INSTRUCTIONS)
+    offset = value.find(_LOAD_ZONE_PREFIX, _INSTRUCTIONS_OFFSET)
     if offset < 0:
         return None
-    start = offset + len(_LOAD)
+    start = offset + len(_LOAD_ZONE_PREFIX)
     return int.from_bytes(value[start : start + 8], "big"), without_rule(cookie(value))
 
 
 def zone_uses(flows: FlowTable) -> set[ZoneUse]:
     """Return each conntrack zone that the flows use, with the cookie of its interface or router."""
-    uses = (zone_use(key, value) for key, value in into_zones(flows).items())
+    uses = (zone_use(key, value) for key, value in select_zone_flows(flows).items())
     return {use for use in uses if use is not None}
 
 
-def without_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
+def block_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
     """Return a copy of the flows in which every flow that selects one of `zones` drops its packets."""
     return {
-        key: value[:_INSTRUCTIONS] if (use := zone_use(key, value)) and use[0] in zones else value
+        key: value[:_INSTRUCTIONS_OFFSET] if (use := zone_use(key, value)) and use[0] in zones else value
         for key, value in flows.items()
     }

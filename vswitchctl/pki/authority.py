@@ -40,22 +40,24 @@ def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
     A missing certificate is reported only if the settings require it. Raises OSError.
     """
     pki = Directory(settings.pki_dir)
-    yield from _facts(pki, settings.host, needed=bool(settings.peer_listen))
-    for fact in _facts(pki.members, settings.host):
+    yield from _inspect_directory(pki, settings.host, needed=bool(settings.peer_listen))
+    for fact in _inspect_directory(pki.members, settings.host):
         yield replace(fact, home=str(pki.members.path))
     if settings.api_listen and settings.api_cert != pki.certificate:
-        yield _fact(settings.api_cert, key=settings.api_key)
+        yield _inspect_certificate(settings.api_cert, key=settings.api_key)
 
 
-def _facts(pki: Directory, host: str, *, needed: bool = False) -> Iterator[CertificateFact]:
+def _inspect_directory(pki: Directory, host: str, *, needed: bool = False) -> Iterator[CertificateFact]:
     if pki.ca.exists():
-        yield _fact(pki.ca)
+        yield _inspect_certificate(pki.ca)
     if pki.certificate.exists() or needed:
-        fact = _fact(pki.certificate, host, pki.key, pki.ca)
+        fact = _inspect_certificate(pki.certificate, host, pki.key, pki.ca)
         yield replace(fact, authority=pki.ca_key.exists())
 
 
-def _fact(path: Path, host: str = "", key: Path | None = None, ca: Path | None = None) -> CertificateFact:
+def _inspect_certificate(
+    path: Path, host: str = "", key: Path | None = None, ca: Path | None = None
+) -> CertificateFact:
     try:
         cert = x509.load_pem_x509_certificate(path.read_bytes())
     except FileNotFoundError:
@@ -63,12 +65,12 @@ def _fact(path: Path, host: str = "", key: Path | None = None, ca: Path | None =
     except ValueError as error:
         return CertificateFact(path, host, f"the file is not a valid certificate: {error}")
     return CertificateFact(
-        path, host, "", common_name(cert), names_of(cert), cert.not_valid_after_utc.timestamp(),
-        None if key is None else _is_of_key(cert, key), None if ca is None else _is_signed(cert, ca),
+        path, host, "", common_name(cert), subject_alt_names(cert), cert.not_valid_after_utc.timestamp(),
+        None if key is None else _matches_key(cert, key), None if ca is None else _is_signed(cert, ca),
     )  # fmt: skip
 
 
-def _is_of_key(certificate: x509.Certificate, key: Path) -> bool:
+def _matches_key(certificate: x509.Certificate, key: Path) -> bool:
     with contextlib.suppress(FileNotFoundError, ValueError, TypeError):
         return load_pem_private_key(key.read_bytes(), None).public_key() == certificate.public_key()
     return False
@@ -82,25 +84,25 @@ def _is_signed(certificate: x509.Certificate, ca: Path) -> bool:
 
 
 CA_DAYS = 3650
-DAYS = 397
+HOST_CERTIFICATE_DAYS = 397
 """By default, a host certificate is valid for this many days.
 
 The value follows the limit for browsers (CA/Browser Forum, Baseline Requirements 6.3.2).
 """
 
-SLACK = timedelta(hours=1)
+MAX_CLOCK_SKEW = timedelta(hours=1)
 """Certificates are backdated by this amount, so that clients with a slow clock accept them."""
 
-LOCAL = ("localhost", "127.0.0.1", "::1")
+LOOPBACK_NAMES = ("localhost", "127.0.0.1", "::1")
 """Every host certificate includes these names, so that a host can connect to itself."""
 
-COMMON_NAME_MAX = 64
+MAX_COMMON_NAME_LENGTH = 64
 """A common name has at most this many characters (ub-common-name in RFC 5280 appendix A.1)."""
 
 Key = ec.EllipticCurvePrivateKey
 
 
-class Issued(NamedTuple):
+class IssuedCertificate(NamedTuple):
     """A newly issued host certificate, with its private key and the CA certificate in PEM format."""
 
     ca: bytes
@@ -139,23 +141,27 @@ def init(directory: Directory, days: int = CA_DAYS) -> datetime:
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    _write({directory.ca_key: _private(key), directory.ca: ca.public_bytes(serialization.Encoding.PEM)})
+    _write_files(
+        {directory.ca_key: _serialize_key(key), directory.ca: ca.public_bytes(serialization.Encoding.PEM)}
+    )
     return ca.not_valid_after_utc
 
 
-def issue(directory: Directory, host: str, addresses: Iterable[str] = (), days: int = DAYS) -> Issued:
+def issue(
+    directory: Directory, host: str, addresses: Iterable[str] = (), days: int = HOST_CERTIFICATE_DAYS
+) -> IssuedCertificate:
     """Issue a host certificate with a new key, signed by the CA in `directory`.
 
     `addresses` lists additional DNS names and IP addresses for the certificate. Raises UserError if the CA is
     missing or a name is invalid.
     """
-    if not 0 < len(host) <= COMMON_NAME_MAX:
+    if not 0 < len(host) <= MAX_COMMON_NAME_LENGTH:
         raise UserError(
             f"the host name '{host}' is empty or too long for a certificate",
-            f"use a host name with 1 to {COMMON_NAME_MAX} characters",
+            f"use a host name with 1 to {MAX_COMMON_NAME_LENGTH} characters",
         )
-    names = tuple(dict.fromkeys((host, *addresses, *LOCAL)))
-    ca, ca_key = _authority(directory, names)
+    names = tuple(dict.fromkeys((host, *addresses, *LOOPBACK_NAMES)))
+    ca, ca_key = _load_ca(directory, names)
     expires = datetime.now(UTC) + timedelta(days=days)
     if expires > ca.not_valid_after_utc:
         raise UserError(
@@ -169,15 +175,15 @@ def issue(directory: Directory, host: str, addresses: Iterable[str] = (), days: 
             ),
         )
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = _certificate(ca, ca_key, key, host, names, days)
+    certificate = _sign_certificate(ca, ca_key, key, host, names, days)
     pem = serialization.Encoding.PEM
-    return Issued(
-        ca.public_bytes(pem), certificate.public_bytes(pem), _private(key), names,
+    return IssuedCertificate(
+        ca.public_bytes(pem), certificate.public_bytes(pem), _serialize_key(key), names,
         certificate.not_valid_after_utc,
     )  # fmt: skip
 
 
-def rotate(directory: Directory, host: str, days: int = DAYS) -> Issued:
+def rotate(directory: Directory, host: str, days: int = HOST_CERTIFICATE_DAYS) -> IssuedCertificate:
     """Renew this host's certificate, with a new key and the same names. Raises UserError."""
     try:
         old_certificate = x509.load_pem_x509_certificate(directory.certificate.read_bytes())
@@ -189,20 +195,20 @@ def rotate(directory: Directory, host: str, days: int = DAYS) -> Issued:
             ),
             "to create a new certificate, run: vswitchctl pki issue --here",
         ) from error
-    issued = issue(directory, host, names_of(old_certificate), days)
-    place(directory.path, issued)
+    issued = issue(directory, host, subject_alt_names(old_certificate), days)
+    write_certificate_files(directory.path, issued)
     return issued
 
 
-def place(path: Path, issued: Issued) -> None:
+def write_certificate_files(path: Path, issued: IssuedCertificate) -> None:
     """Write the certificates and the key into the directory `path`.
 
     Each file is replaced atomically. Raises UserError.
     """
-    _write({path / name: content for name, content in issued.files().items()})
+    _write_files({path / name: content for name, content in issued.files().items()})
 
 
-def archive(issued: Issued) -> bytes:
+def archive(issued: IssuedCertificate) -> bytes:
     """Pack the certificates and the key into a tar archive (POSIX.1-2001) for another host's pki_dir."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w", format=tarfile.PAX_FORMAT) as tar:
@@ -213,7 +219,7 @@ def archive(issued: Issued) -> bytes:
     return packed.getvalue()
 
 
-def names_of(certificate: x509.Certificate) -> tuple[str, ...]:
+def subject_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
     """Return the DNS names and IP addresses in a certificate's subjectAltName extension."""
     try:
         alt_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -224,7 +230,7 @@ def names_of(certificate: x509.Certificate) -> tuple[str, ...]:
 
 def address_options(host: str, names: Iterable[str]) -> str:
     """Return the --address options that make `vswitchctl pki issue HOST` include `names`."""
-    return "".join(f" --address {name}" for name in names if name not in (host, *LOCAL))
+    return "".join(f" --address {name}" for name in names if name not in (host, *LOOPBACK_NAMES))
 
 
 def common_name(certificate: x509.Certificate) -> str:
@@ -234,7 +240,7 @@ def common_name(certificate: x509.Certificate) -> str:
     )
 
 
-def _authority(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
+def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
     """Load the CA certificate and the CA key. Raises UserError.
 
     `names` lists the names for the new certificate, starting with the host name. The names are used only in
@@ -267,7 +273,7 @@ def _authority(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifi
     return ca, key
 
 
-def _certificate(
+def _sign_certificate(
     ca: x509.Certificate, ca_key: Key, key: Key, host: str, names: Iterable[str], days: int
 ) -> x509.Certificate:
     """Build and sign a host certificate according to RFC 5280.
@@ -279,7 +285,7 @@ def _certificate(
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
         _builder(ca.subject, subject, key.public_key(), days)
-        .add_extension(x509.SubjectAlternativeName([_general(name) for name in names]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([_parse_alt_name(name) for name in names]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(digital_signature=True), critical=True)
         .add_extension(uses, critical=False)
@@ -299,7 +305,7 @@ def _builder(
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - SLACK)
+        .not_valid_before(now - MAX_CLOCK_SKEW)
         .not_valid_after(now + timedelta(days=days))
     )
 
@@ -315,7 +321,7 @@ def _usage(**allowed: bool) -> x509.KeyUsage:
     return x509.KeyUsage(**{**dict.fromkeys(USAGES, False), **allowed})
 
 
-def _general(name: str) -> x509.GeneralName:
+def _parse_alt_name(name: str) -> x509.GeneralName:
     """Convert an IP address or DNS name to a subjectAltName entry. Raises UserError if it is invalid."""
     try:
         return x509.IPAddress(ip_address(name))
@@ -328,13 +334,13 @@ def _general(name: str) -> x509.GeneralName:
             ) from error
 
 
-def _private(key: Key) -> bytes:
+def _serialize_key(key: Key) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
-def _write(files: dict[Path, bytes]) -> None:
+def _write_files(files: dict[Path, bytes]) -> None:
     """Write each file atomically with mode 0600. Raises UserError if a write fails."""
     try:
         for path, content in files.items():

@@ -16,7 +16,7 @@ T = TypeVar("T")
 Stamp = tuple[int, int, int] | None
 
 
-class OfFiles(Generic[T]):
+class FileBackedCache(Generic[T]):
     """A thread-safe cache for a value that is loaded from files.
 
     Each access checks the files for changes. The check takes microseconds, so no file watcher is needed. If

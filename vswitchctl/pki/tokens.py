@@ -18,7 +18,7 @@ from typing import Protocol
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views import tokens as access
 from vswitchctl.model.views.tokens import Caller, CreatedToken, NewToken, StoredToken, TokenView, tenant_name
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 PREFIX = "vsc_"
 """Every token starts with this prefix, so that secret scanners find tokens in repositories and logs."""
@@ -55,7 +55,7 @@ class TokenService:
     def __init__(self, store: TokenStore, clock: Callable[[], float] = time.time) -> None:
         self._store = store
         self._clock = clock
-        self._used: dict[str, int] = {}
+        self._last_used: dict[str, int] = {}
 
     def watch(self, changed: Callable[[], None]) -> None:
         """Register a callback that runs after the tokens change. The callback may run in any thread."""
@@ -72,21 +72,21 @@ class TokenService:
         # Compare the digests even for an unknown token ID, so that timing does not reveal which IDs exist.
         matches = hmac.compare_digest(_digest(secret), token.digest if token is not None else _NO_DIGEST)
         now = self._clock()
-        if token is None or not matches or _expired(token, now):
+        if token is None or not matches or _is_expired(token, now):
             return None
-        self._used[token.id] = int(now)
+        self._last_used[token.id] = int(now)
         tenant = tenant_name(token.tenant) if token.tenant else None
         return Caller(f"token {token.name}", token.role, token.id, tenant, token.expires)
 
     def valid(self, token_id: str) -> bool:
         """Check that a previously authenticated token has not expired or been revoked."""
         token = self._store.tokens().get(token_id)
-        return token is not None and not _expired(token, self._clock())
+        return token is not None and not _is_expired(token, self._clock())
 
     def tokens(self) -> tuple[TokenView, ...]:
         """Return all tokens, sorted by name."""
         return tuple(
-            TokenView(**self._shown(token))
+            TokenView(**self._view_fields(token))
             for token in sorted(self._store.tokens().values(), key=lambda token: (token.name, token.id))
         )
 
@@ -107,7 +107,7 @@ class TokenService:
             wanted.tenant or "",
         )
         self._store.add_token(token)
-        return CreatedToken(**self._shown(token), secret=f"{PREFIX}{token_id}_{secret}")
+        return CreatedToken(**self._view_fields(token), secret=f"{PREFIX}{token_id}_{secret}")
 
     def revoke(self, name: str) -> None:
         """Revoke a token by ID or name. Raises NotFound, Unreachable or ApplyError."""
@@ -115,12 +115,12 @@ class TokenService:
         match = tokens.get(name) or next((token for token in tokens.values() if token.name == name), None)
         if match is None:
             names = sorted(token.name for token in tokens.values())
-            raise NotFound(f"token '{name}' does not exist", one_of(name, names, "the tokens are:"))
+            raise NotFound(f"token '{name}' does not exist", suggest_name(name, names, "the tokens are:"))
         self._store.remove_token(match.id)
-        self._used.pop(match.id, None)
+        self._last_used.pop(match.id, None)
 
-    def _shown(self, token: StoredToken) -> dict[str, object]:
-        used = self._used.get(token.id)
+    def _view_fields(self, token: StoredToken) -> dict[str, object]:
+        used = self._last_used.get(token.id)
         return {
             "id": token.id,
             "name": token.name,
@@ -128,7 +128,7 @@ class TokenService:
             "tenant": token.tenant,
             "created": _date(token.created),
             "expires": None if token.expires is None else _date(token.expires),
-            "expired": _expired(token, self._clock()),
+            "expired": _is_expired(token, self._clock()),
             "last_used": None if used is None else _date(used),
         }
 
@@ -137,7 +137,7 @@ def _digest(secret: str) -> str:
     return sha256(secret.encode("utf-8", "surrogateescape")).hexdigest()
 
 
-def _expired(token: StoredToken, now: float) -> bool:
+def _is_expired(token: StoredToken, now: float) -> bool:
     return token.expires is not None and token.expires <= now
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
 from vswitchctl.errors import InternalError
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import (
@@ -16,12 +16,12 @@ from vswitchctl.model.state.resources import (
     carries_tunnels,
 )
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.object_reuse import sharing
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 
 _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an installed app. Nothing was changed"
 
 
-def desired_with(
+def compile_candidate(
     loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
 ) -> DesiredState:
     """Return the desired state that this host would have with the proposed topology `candidate`.
@@ -35,12 +35,12 @@ def desired_with(
     stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
     current = stored.get(candidate.topology.name)
     if current is not None:
-        candidate = replace(candidate, topology=sharing(candidate.topology, current.topology))
+        candidate = replace(candidate, topology=reuse_unchanged_objects(candidate.topology, current.topology))
     intent = {**stored, candidate.topology.name: candidate}
     name = candidate.topology.name
     desired = loop.preview.compile(intent, ovs, netlink, planned=name)
     if desired.pending:
-        ovs = replace(ovs, ofports={**ovs.ofports, **dict(_numbers(desired, ovs.ofports))})
+        ovs = replace(ovs, ofports={**ovs.ofports, **dict(_predict_port_numbers(desired, ovs.ofports))})
         desired = loop.preview.compile(intent, ovs, netlink, planned=name)
     if name in desired.faults:
         raise InternalError(f"topology '{name}' {desired.faults[name]}", _REMEDY)
@@ -57,18 +57,20 @@ def desired_with(
     return desired
 
 
-def _numbers(desired: DesiredState, known: Mapping[PortKey, int]) -> Iterator[tuple[PortKey, int]]:
+def _predict_port_numbers(
+    desired: DesiredState, known: Mapping[PortKey, int]
+) -> Iterator[tuple[PortKey, int]]:
     """Predict the OpenFlow port numbers that the driver will allocate for new ports.
 
     With these numbers, a plan compiles the same flows that the apply will need.
     """
-    numbering = Numbering(known)
+    numbering = OfportAllocator(known)
     return (
         (key, numbering.give(key, port.owner)) for key, port in desired.ovs.ports.items() if key not in known
     )
 
 
-def own_part(desired: DesiredState, topology: str) -> DesiredState:
+def filter_topology_flows(desired: DesiredState, topology: str) -> DesiredState:
     """Return the desired state with only the flows of one topology's bridges and of shared bridges."""
     owners = {name: spec.owner for name, spec in desired.ovs.bridges.items()}
     flows = {

@@ -19,14 +19,14 @@ from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.operations import HostProgress, OperationState, OperationView
-from vswitchctl.planning.progress import FINISHED, KEPT, Operations
+from vswitchctl.planning.progress import FINISHED, MAX_OPERATIONS, Operations
 
 Reports = Mapping[str, Report]
 """Maps each host name to the host's status report for one topology."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Spread:
+class _AffectedHosts:
     """The hosts that an operation affects.
 
     `hosts` contains the other hosts that must apply the topology. `left` contains the hosts that must remove
@@ -38,45 +38,47 @@ class _Spread:
     here: bool
 
 
-class Everywhere:
+class ClusterOperations:
     """Combines the local progress of operations with the reports of other hosts. The class is thread-safe."""
 
     def __init__(self, host: str, operations: Operations, reporting: Database) -> None:
         self._host = host
         self._operations = operations
         self.moment = operations.moment
-        self._reporting = reporting
+        self._database = reporting
         self._lock = threading.Lock()
-        self._spread: OrderedDict[str, _Spread] = OrderedDict()
+        self._spread: OrderedDict[str, _AffectedHosts] = OrderedDict()
 
     def begin(self, kind: Literal["apply", "rollback"], stored: Stored, since: int) -> OperationView:
         """Start tracking an apply or a rollback on all affected hosts. See `Operations.begin`."""
         name, here = stored.topology.name, stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
-        reports = self._reporting.reports(name).items()
+        reports = self._database.reports(name).items()
         # Do not wait again for an unresponsive host that an earlier generation removed from the topology.
         dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
         removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
-        return self._follow(view, _Spread(stored.hosts - {self._host}, removed_hosts, here))
+        return self._follow(view, _AffectedHosts(stored.hosts - {self._host}, removed_hosts, here))
 
     def destroy(self, stored: Stored, since: int) -> OperationView:
         """Start tracking the removal of a topology from all of its hosts."""
         view = self._operations.begin("destroy", stored.topology.name, stored.generation, since)
-        return self._follow(view, _Spread(frozenset(), stored.hosts - {self._host}, here=True))
+        return self._follow(view, _AffectedHosts(frozenset(), stored.hosts - {self._host}, here=True))
 
-    def _follow(self, view: OperationView, spread: _Spread) -> OperationView:
+    def _follow(self, view: OperationView, spread: _AffectedHosts) -> OperationView:
         if not spread.hosts | spread.left:
             return view
         with self._lock:
             self._spread[view.id] = spread
-            while len(self._spread) > KEPT:
+            while len(self._spread) > MAX_OPERATIONS:
                 self._spread.popitem(last=False)
         return self.get(view.id)
 
     def get(self, operation_id: str) -> OperationView:
         """Return the current state of an operation on all hosts. Raises NotFound and Unreachable."""
         view, spread = self._operations.get(operation_id), self._spread.get(operation_id)
-        return view if spread is None else _joined(view, spread, self._reporting.reports(view.topology))
+        return (
+            view if spread is None else _combine_progress(view, spread, self._database.reports(view.topology))
+        )
 
     def is_here_alone(self, operation_id: str) -> bool:
         """Return whether an operation affects only this host.
@@ -97,8 +99,8 @@ class Everywhere:
         deadline = time.monotonic() + timeout
         while True:
             local_view = self._operations.get(operation_id)
-            reports = self._reporting.reports(local_view.topology)
-            view, remaining = _joined(local_view, spread, reports), deadline - time.monotonic()
+            reports = self._database.reports(local_view.topology)
+            view, remaining = _combine_progress(local_view, spread, reports), deadline - time.monotonic()
             if seen is None or remaining <= 0 or view.state in FINISHED:
                 return view
             if view.model_copy(update={"seconds": seen.seconds}) != seen:
@@ -106,12 +108,14 @@ class Everywhere:
             if spread.here and local_view.state not in FINISHED:
                 self._operations.wait(operation_id, local_view, remaining)
             else:
-                self._reporting.wait_reports(local_view.topology, reports, remaining)
+                self._database.wait_reports(local_view.topology, reports, remaining)
 
 
-def _joined(own: OperationView, spread: _Spread, reports: Reports) -> OperationView:
+def _combine_progress(own: OperationView, spread: _AffectedHosts, reports: Reports) -> OperationView:
     others = tuple(
-        (_removal if host in spread.left else _progress)(host, reports.get(host), own.generation)
+        (_removal_progress if host in spread.left else _apply_progress)(
+            host, reports.get(host), own.generation
+        )
         for host in sorted(spread.hosts | spread.left)
     )
     states = {progress.state for progress in others} | ({own.state} if spread.here else set())
@@ -121,18 +125,18 @@ def _joined(own: OperationView, spread: _Spread, reports: Reports) -> OperationV
         for progress in others
         if progress.state is OperationState.FAILED
     )
-    state = next((state for state in _FIRST if state in states), OperationState.DONE)
+    state = next((state for state in _STATE_PRECEDENCE if state in states), OperationState.DONE)
     step = own.step if spread.here and own.state not in FINISHED else state.value
     if state is OperationState.RUNNING and step == state.value:
         step = "waiting for " + ", ".join(progress.host for progress in others if progress.state is state)
     return own.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
 
 
-_FIRST = OperationState.RUNNING, OperationState.FAILED
+_STATE_PRECEDENCE = OperationState.RUNNING, OperationState.FAILED
 """An operation is running while it runs on any host. After that, it has failed if any host has failed."""
 
 
-def _progress(host: str, report: Report | None, generation: int) -> HostProgress:
+def _apply_progress(host: str, report: Report | None, generation: int) -> HostProgress:
     if report is None or report.generation < generation:
         return HostProgress(
             host=host, state=OperationState.RUNNING, reason="the host has not reported its status yet"
@@ -141,7 +145,7 @@ def _progress(host: str, report: Report | None, generation: int) -> HostProgress
     return HostProgress(host=host, state=state or OperationState.RUNNING, reason=report.reason)
 
 
-def _removal(host: str, report: Report | None, generation: int) -> HostProgress:
+def _removal_progress(host: str, report: Report | None, generation: int) -> HostProgress:
     """Return the progress of a host that must remove a topology.
 
     The removal is done if the host has deleted its status report or has reported a later generation.

@@ -16,12 +16,12 @@ from vswitchctl.topology.change_set import (
     node_change_set,
 )
 from vswitchctl.topology.checks.subject import Subject
-from vswitchctl.topology.document import in_order
+from vswitchctl.topology.document import sort_findings
 from vswitchctl.topology.loading.marked_data import place_in
 from vswitchctl.topology.members import addresses
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.routing import networks_of
-from vswitchctl.topology.single_node import change_of, node_issues
+from vswitchctl.topology.single_node import build_node_change, node_issues
 from vswitchctl.topology.validate import finding_at, validate_policy
 
 
@@ -42,7 +42,7 @@ def node_change(
     if document is None:
         change = _removal_change(stored, name)
     else:
-        change = change_of(topology, name, document)
+        change = build_node_change(topology, name, document)
         after = with_chosen_addresses(change.applied(topology), topology, addresses(stored.members), name)
         node, links = after.nodes[name], change.written("links")
         if node == topology.nodes.get(name) and set(links) == set(links_at(topology, name)):
@@ -89,7 +89,7 @@ def _removal_change(stored: Stored, name: str) -> ChangeSet:
         if node
         else f"topology '{topology.name}' has no namespace or VM '{name}'"
     )
-    raise NotFound(message, one_of(name, endpoint_names, "choose one of these namespaces and VMs:"))
+    raise NotFound(message, suggest_name(name, endpoint_names, "choose one of these namespaces and VMs:"))
 
 
 def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
@@ -107,9 +107,11 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
         errors = errors or tuple(entity_errors(after, "acls", subject.acls, place))
     else:
         (node,) = change.entities["nodes"]
-        errors = in_order(finding_at(issue, place(issue.path)) for issue in node_issues(before, after, node))
+        errors = sort_findings(
+            finding_at(issue, place(issue.path)) for issue in node_issues(before, after, node)
+        )
         if not errors and _may_exceed_limits(after, change):
-            errors = in_order(limit_errors(after, sources, lambda: [before], LAYOUT_LIMITS))
+            errors = sort_findings(limit_errors(after, sources, lambda: [before], LAYOUT_LIMITS))
     if errors:
         raise InvalidTopology(errors)
 

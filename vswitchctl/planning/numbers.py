@@ -20,7 +20,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 
 
-class Numbers(NamedTuple):
+class AllocatedNumbers(NamedTuple):
     """The VLAN tags, conntrack zones, meter numbers and VNIs that are allocated for a topology."""
 
     tags: Mapping[str, int]
@@ -35,7 +35,7 @@ class CandidateNumbers:
     def __init__(self) -> None:
         self._allocated = Latest(_allocated)
 
-    def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> Numbers:
+    def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> AllocatedNumbers:
         """Return the numbers that a proposed topology would get when it replaces `stored`.
 
         `layout` is the proposed topology without its ACLs and groups (see `LayoutSplitter`). Raises Conflict
@@ -55,9 +55,9 @@ def _allocated(
     meters: Mapping[str, int],
     vnis: Mapping[str, int],
     *others: Stored,
-) -> Numbers:
+) -> AllocatedNumbers:
     intent = {stored.topology.name: stored for stored in others}
-    return Numbers(
+    return AllocatedNumbers(
         allocate_tags(layout, tags),
         allocate_zones(layout, zones, taken_zones(intent, layout.name, home)),
         allocate_meters(layout, meters),

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple, ParamSpec, TypeVar
 
 from vswitchctl.compiler.compile import Compiler
-from vswitchctl.compiler.wiring import outer_wiring
+from vswitchctl.compiler.wiring import compile_tunnel_ends_and_uplinks
 from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.diagnostics.verification.impact import with_impact
@@ -25,7 +25,7 @@ from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
-from vswitchctl.planning.candidate import desired_with, own_part
+from vswitchctl.planning.candidate import compile_candidate, filter_topology_flows
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
@@ -34,25 +34,29 @@ from vswitchctl.planning.older_hosts import refuse_new_keys
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
+    refuse_duplicate_nics,
     refuse_in_cluster,
+    refuse_ingress_qdisc_loss,
     refuse_invalid,
-    refuse_loss_of_tc,
-    refuse_taken_nics,
-    warnings_of,
+    topology_warnings,
 )
-from vswitchctl.planning.refuse_uplinks import idle_warnings, refuse_used_uplinks
+from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks, unreachable_address_warnings
 from vswitchctl.planning.remote import RemotePlanner
-from vswitchctl.planning.view import machine_view
+from vswitchctl.planning.view import build_host_plan
 from vswitchctl.planning.vm_mtus import mtu_warnings
-from vswitchctl.planning.vm_protection import lost_members, machine_warnings, refuse_lost_protection
-from vswitchctl.reconcile.flow_dry_run import refuse_flows
+from vswitchctl.planning.vm_protection import (
+    disconnected_vm_warnings,
+    refuse_lost_protection,
+    vm_protection_warnings,
+)
+from vswitchctl.reconcile.flow_dry_run import check_flows_supported
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
 from vswitchctl.topology.layout_and_policy import LayoutSplitter
 from vswitchctl.topology.members import addresses, with_members
-from vswitchctl.topology.object_reuse import sharing
-from vswitchctl.topology.queries.current_hosts import relocated
-from vswitchctl.topology.single_node import change_of
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects
+from vswitchctl.topology.queries.current_hosts import apply_migrations
+from vswitchctl.topology.single_node import build_node_change
 from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
 from vswitchctl.topology.validate import all_checks
 
@@ -60,7 +64,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Host(NamedTuple):
+class _HostSnapshot(NamedTuple):
     """A snapshot of this host's state that all checks of one request share."""
 
     ovs: ObservedOvs
@@ -68,7 +72,7 @@ class _Host(NamedTuple):
     facts: Facts
 
 
-class _Live:
+class _LiveReadTracker:
     """Records whether a check has read host state that can change without notifying the daemon."""
 
     def __init__(self) -> None:
@@ -82,9 +86,11 @@ class _Live:
         return noted
 
 
-def _placed(candidate: Stored, known: Stored | None) -> Stored:
+def _with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
     """Add the stored topology's VM migrations, and its VMs that joined through libvirt, to `candidate`."""
-    return candidate if known is None else relocated(with_members(candidate, known.members), known.moves)
+    return (
+        candidate if known is None else apply_migrations(with_members(candidate, known.members), known.moves)
+    )
 
 
 class Planner:
@@ -109,7 +115,11 @@ class Planner:
         # Import the validation checks now, so that the first request does not have to wait for them.
         all_checks()
         self._remote = RemotePlanner(loop, apps)
-        self._halves, self._declared, self._numbers = LayoutSplitter(), LayoutSplitter(), CandidateNumbers()
+        self._current_splitter, self._declared_splitter, self._numbers = (
+            LayoutSplitter(),
+            LayoutSplitter(),
+            CandidateNumbers(),
+        )
         self._accepted: tuple[object, ...] = ()
         self._refuse_invalid = Latest(refuse_invalid)
 
@@ -118,14 +128,16 @@ class Planner:
         intent = self._read()
         candidate = self._candidate(document, intent)
         with self._loop.paused():
-            self._desired(candidate, self._here(document.topology, candidate), intent, self._observed())
+            self._desired(
+                candidate, self._local_part(document.topology, candidate), intent, self._read_host()
+            )
         self._remote.plan(candidate, intent, flows=False)
 
     def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
         """Raise Conflict if a node needs a device that is in use, or a NIC would lose its protection."""
         intent = self._read()
         stored = find(intent, topology)
-        change = change_of(stored.declared, name, document)
+        change = build_node_change(stored.declared, name, document)
         links = change.written("links")
         names = {name, *(split_end(end)[0] for link in links for end in link.ends)}
         all_nodes = {**stored.declared.nodes, **change.entities["nodes"]}
@@ -133,12 +145,12 @@ class Planner:
         reduced = stored.declared.model_copy(update={"nodes": nodes, "links": links})
         candidate = replace(stored, topology=reduced, document=None, members=())
         with self._loop.paused():
-            ovs, netlink, facts = self._observed()
+            ovs, netlink, facts = self._read_host()
         refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
-        here = self._here(reduced, stored)
+        here = self._local_part(reduced, stored)
         refuse_lost_protection(here, stored.declared, facts.vms)
         refuse_bypassed(here, facts.vms)
-        refuse_taken_nics(here, intent, facts.vms)
+        refuse_duplicate_nics(here, intent, facts.vms)
 
     def plan(self, document: TopologyDocument, *, flows: bool = False, impact: bool = False) -> PlanView:
         """Return the changes that applying `document` would cause now.
@@ -149,16 +161,16 @@ class Planner:
         intent = self._read()
         stored = intent.get(document.topology.name)
         without_members = self._without_members(document, intent)
-        candidate = _placed(without_members, stored)
+        candidate = _with_members_and_moves(without_members, stored)
         # VMs that joined through libvirt get new IP addresses just after the apply if their old addresses no
         # longer fit the network.
         members = renumbered_members(stored, without_members.topology) if stored is not None else ()
         renumbered = candidate
         if stored is not None and members is not stored.members:
-            renumbered = _placed(without_members, replace(stored, members=members))
-        declared = self._here(document.topology, candidate)
+            renumbered = _with_members_and_moves(without_members, replace(stored, members=members))
+        declared = self._local_part(document.topology, candidate)
         with self._loop.paused():
-            host = self._observed()
+            host = self._read_host()
             desired = self._desired(candidate, declared, intent, host)
             view = self._view(candidate, desired, host, flows=flows)
             if impact:
@@ -167,8 +179,8 @@ class Planner:
         feature_warnings = [
             text for hooks in self._features for text in hooks.change_warnings(document.topology, stored)
         ]
-        lost = lost_members(stored, renumbered.topology, renumbered.refused)
-        vm_warnings = *machine_warnings(declared, host.facts.vms), *lost
+        lost = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused)
+        vm_warnings = *vm_protection_warnings(declared, host.facts.vms), *lost
         vm_warnings += tuple(mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps))
         warnings = (*view.warnings, *feature_warnings, *vm_warnings)
         former = stored.declared if stored is not None else None
@@ -179,20 +191,22 @@ class Planner:
             update={"warnings": warnings, "addresses": chosen, "kept": retained_nodes, "declared": difference}
         )
 
-    def _here(self, topology: Topology, candidate: Stored) -> Topology:
+    def _local_part(self, topology: Topology, candidate: Stored) -> Topology:
         return local_part(topology, self._loop.host, candidate.home)
 
-    def _observed(self) -> _Host:
+    def _read_host(self) -> _HostSnapshot:
         ovs = self._loop.ovs.read()
         netlink = self._loop.preview.read_netlink(ovs)
-        return _Host(ovs, netlink, self._loop.preview.facts(ovs, netlink))
+        return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _candidate(self, document: TopologyDocument, intent: Intent) -> Stored:
         """Return the topology as it would be stored, with migrated endpoints on their current hosts.
 
         Raises InvalidTopology. Raises Conflict if a host runs a release that is too old for the topology.
         """
-        return _placed(self._without_members(document, intent), intent.get(document.topology.name))
+        return _with_members_and_moves(
+            self._without_members(document, intent), intent.get(document.topology.name)
+        )
 
     def _without_members(self, document: TopologyDocument, intent: Intent) -> Stored:
         """Return the proposed topology, ignoring migrations and the VMs that joined through libvirt."""
@@ -206,9 +220,11 @@ class Planner:
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
         # Choosing addresses creates new objects. Reusing the equal objects of the stored topology saves a
         # comparison in each later step.
-        topology = topology if addressed is topology else sharing(addressed, stored.declared)
+        topology = topology if addressed is topology else reuse_unchanged_objects(addressed, stored.declared)
         home = stored.home or self._loop.host
-        tags, zones, meters, vnis = self._numbers(self._declared.layout(topology), stored, home, intent)
+        tags, zones, meters, vnis = self._numbers(
+            self._declared_splitter.layout(topology), stored, home, intent
+        )
         return Stored(
             topology,
             stored.generation,
@@ -222,7 +238,9 @@ class Planner:
             places=allocate_rules(topology, intent.get(topology.name)),
         )
 
-    def _desired(self, candidate: Stored, declared: Topology, intent: Intent, host: _Host) -> DesiredState:
+    def _desired(
+        self, candidate: Stored, declared: Topology, intent: Intent, host: _HostSnapshot
+    ) -> DesiredState:
         """Return this host's desired state for a proposed topology, or raise Conflict if it is impossible.
 
         `declared` is the part of the topology that the file places on this host, regardless of later
@@ -231,13 +249,17 @@ class Planner:
         stored = intent.get(declared.name)
         refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
         self._refuse(candidate, intent, host)
-        desired = own_part(desired_with(self._loop, candidate, host.ovs, host.netlink), declared.name)
-        refuse_flows(self._loop, candidate, desired, host.ovs)
+        desired = filter_topology_flows(
+            compile_candidate(self._loop, candidate, host.ovs, host.netlink), declared.name
+        )
+        check_flows_supported(self._loop, candidate, desired, host.ovs)
         return desired
 
-    def _view(self, candidate: Stored, desired: DesiredState, host: _Host, *, flows: bool) -> PlanView:
+    def _view(
+        self, candidate: Stored, desired: DesiredState, host: _HostSnapshot, *, flows: bool
+    ) -> PlanView:
         topology = candidate.topology
-        local_topology = self._here(topology, candidate)
+        local_topology = self._local_part(topology, candidate)
         plan = HostPlan(candidate, desired, self._loop.host, self._domains())
         resources = [hooks.plan_apply(plan) for hooks in self._features]
         changes = [change for resource in resources for change in resource.changes]
@@ -248,13 +270,13 @@ class Planner:
             if owner.topology == topology.name and owner.entity not in planned_entities
         )
         warnings = (
-            *warnings_of(topology, local_topology, host.netlink, host.facts),
-            *idle_warnings(local_topology, host.netlink, host.ovs),
+            *topology_warnings(topology, local_topology, host.netlink, host.facts),
+            *unreachable_address_warnings(local_topology, host.netlink, host.ovs),
             *(f"{entity}: {text}" for entity, text in external_bridges(topology)),
             *(text for hooks in self._features for text in hooks.host_warnings(plan)),
             *pending_warnings,
         )
-        view = machine_view(
+        view = build_host_plan(
             self._loop,
             candidate,
             desired,
@@ -270,14 +292,14 @@ class Planner:
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
 
-    def _beside(self, name: str) -> list[TunnelEnds]:
+    def _other_tunnel_ends(self, name: str) -> list[TunnelEnds]:
         """Return this host's tunnel endpoints for all topologies except the named topology."""
         return [ends for ends in self._loop.snapshot().last_pass.desired.ends if ends.owner.topology != name]
 
     def _underlay_without(self, name: str, facts: Facts) -> DesiredState:
         """Return the desired state of this host's underlay after the named topology is removed."""
         try:
-            return Compiler(self._apps).compile({}, facts, beside=self._beside(name))
+            return Compiler(self._apps).compile({}, facts, beside=self._other_tunnel_ends(name))
         except Exception:
             if not self._loop.snapshot().last_pass.desired.faults:
                 raise
@@ -289,9 +311,9 @@ class Planner:
         """Return the changes that destroying a topology would cause now. Raises NotFound."""
         with self._loop.paused():
             stored = find(self._read(), name)
-            host = self._observed()
+            host = self._read_host()
             remaining = self._underlay_without(name, host.facts)
-            view = machine_view(
+            view = build_host_plan(
                 self._loop, stored, remaining, host.netlink, host.ovs, flows=False, vms=host.facts.vms
             )
         plan = HostPlan(stored, remaining, self._loop.host, self._domains())
@@ -299,13 +321,13 @@ class Planner:
             *view.changes,
             *(change for hooks in self._features for change in hooks.plan_destroy(plan)),
         )
-        warnings = (*view.warnings, *lost_members(stored, None))
+        warnings = (*view.warnings, *disconnected_vm_warnings(stored, None))
         view = view.model_copy(
             update={"changes": changes, "warnings": warnings, "declared": declared_plan(stored, None)}
         )
         return view.beside(*self._remote.plan_destroy(stored))
 
-    def _refuse(self, candidate: Stored, intent: Intent, host: _Host) -> None:
+    def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:
         """Raise Conflict if this host cannot implement the proposed topology.
 
         The checks do not depend on ACLs or groups. A successful result is therefore cached until the rest of
@@ -313,21 +335,24 @@ class Planner:
         additional host state, because most of that state can change without an event.
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
-        layouts = self._halves.layout(candidate.topology), self._declared.layout(candidate.declared)
+        layouts = (
+            self._current_splitter.layout(candidate.topology),
+            self._declared_splitter.layout(candidate.declared),
+        )
         examined = (*layouts, candidate.home, *host, *others)
         if same(self._accepted, examined):
             return
         ovs, netlink, facts = host
-        live_reads = _Live()
+        live_reads = _LiveReadTracker()
         refuse_conflicts(candidate, intent, netlink, ovs, self._loop.host)
-        local_topology = self._here(candidate.topology, candidate)
+        local_topology = self._local_part(candidate.topology, candidate)
         refuse_bypassed(local_topology, facts.vms)
-        refuse_taken_nics(local_topology, intent, facts.vms)
-        ends, uplinks = outer_wiring(candidate.topology, facts, candidate.home)
+        refuse_duplicate_nics(local_topology, intent, facts.vms)
+        ends, uplinks = compile_tunnel_ends_and_uplinks(candidate.topology, facts, candidate.home)
         is_port = ends is not None and ends.device and ends.udp_ports
         underlay = (self._loop.host, ends.device) if ends is not None and is_port else None
         devices = self._loop.netlink
-        refuse_loss_of_tc(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
+        refuse_ingress_qdisc_loss(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
         refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
         check = HostCheck(
             topology=local_topology,
@@ -335,14 +360,14 @@ class Planner:
             ovs=ovs,
             read_qdiscs=live_reads.read(devices.qdiscs),
             read_speeds=live_reads.read(devices.speeds),
-            read_max_meters=partial(self._most_meters, ovs, live_reads),
+            read_max_meters=partial(self._read_max_meter_id, ovs, live_reads),
         )
         for hooks in self._features:
             hooks.refuse_on_host(check)
         if not live_reads.was_read:
             self._accepted = examined
 
-    def _most_meters(self, ovs: ObservedOvs, now: _Live, kind: str) -> int | None:
+    def _read_max_meter_id(self, ovs: ObservedOvs, now: _LiveReadTracker, kind: str) -> int | None:
         """Return the highest meter ID of a datapath type, or None if the limit is not known yet.
 
         An unknown limit prevents the planner from caching the result of its checks.

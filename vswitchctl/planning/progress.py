@@ -30,7 +30,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
 
-KEPT = 256
+MAX_OPERATIONS = 256
 """The daemon remembers at most this many operations, and discards the oldest operation first."""
 
 FINISHED = OperationState.DONE, OperationState.FAILED
@@ -60,12 +60,12 @@ class Operations(Watcher):
         self._loop = loop
         self._journal = journal or Journal()
         self._lock = threading.Condition()
-        self._all: OrderedDict[str, _Operation] = OrderedDict()
+        self._operations: OrderedDict[str, _Operation] = OrderedDict()
         self._running: set[str] = set()
-        self._at_end: dict[object, tuple[str, Callable[[], None]]] = {}
+        self._end_callbacks: dict[object, tuple[str, Callable[[], None]]] = {}
         with self._lock:
             loop.watch(self)
-            self._passed = loop.snapshot().last_pass.number
+            self._last_pass_number = loop.snapshot().last_pass.number
 
     def moment(self) -> int:
         """Return the number of the latest reconcile pass that has started.
@@ -97,14 +97,14 @@ class Operations(Watcher):
             by=ACTING.get(),
         )
         with self._lock:
-            self._all[view.id] = _Operation(view, since, self._loop.begun(), time.monotonic())
+            self._operations[view.id] = _Operation(view, since, self._loop.begun(), time.monotonic())
             if here:
                 self._running.add(view.id)
-            while len(self._all) > KEPT:
-                self._settle(self._all.popitem(last=False)[0])
+            while len(self._operations) > MAX_OPERATIONS:
+                self._settle(self._operations.popitem(last=False)[0])
             # Record the operation's start event while holding the lock, so that its end event cannot come
             # first.
-            self._tell(
+            self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
         # An apply need not wake the loop if a new pass has already started. Either that pass sees the change,
@@ -126,17 +126,17 @@ class Operations(Watcher):
             return
         begun = self._loop.begun()
         with self._lock:
-            running = [self._all[operation_id] for operation_id in self._running]
+            running = [self._operations[operation_id] for operation_id in self._running]
         for view in (operation.view for operation in running if begun > operation.since):
             message = (
                 f"the {view.kind} operation on topology {view.topology} has reached the step: {step.name}"
             )
-            self._tell(EventKind.OPERATION_STEP, view, message, step=step.name, total=step.total)
+            self._record_event(EventKind.OPERATION_STEP, view, message, step=step.name, total=step.total)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Update the running operations after a reconcile pass, and record which operations have ended."""
         with self._lock:
-            self._passed = after.number
+            self._last_pass_number = after.number
             self._lock.notify_all()
         for operation_id in tuple(self._running):
             with suppress(NotFound):  # Newer operations may have evicted this operation in the meantime.
@@ -145,7 +145,7 @@ class Operations(Watcher):
     def get(self, operation_id: str) -> OperationView:
         """Return the current state of an operation. Raises NotFound if the ID is unknown."""
         with self._lock:
-            operation = self._all.get(operation_id)
+            operation = self._operations.get(operation_id)
             if operation is None:
                 raise NotFound(
                     f"unknown operation '{operation_id}'",
@@ -153,13 +153,13 @@ class Operations(Watcher):
                 )
             snapshot = self._loop.snapshot()
             last, step = snapshot.last_pass, snapshot.step
-            if operation.view.state not in FINISHED and last.number <= self._passed:
-                operation = replace(operation, view=_look(operation, last, step))
-                self._all[operation_id] = operation
-                self._ended(operation.view)
+            if operation.view.state not in FINISHED and last.number <= self._last_pass_number:
+                operation = replace(operation, view=_updated_view(operation, last, step))
+                self._operations[operation_id] = operation
+                self._record_if_finished(operation.view)
             return operation.view
 
-    def _ended(self, view: OperationView) -> None:
+    def _record_if_finished(self, view: OperationView) -> None:
         """Record the result of an operation if it has finished. The caller must hold the lock."""
         if view.state not in FINISHED:
             return
@@ -169,16 +169,16 @@ class Operations(Watcher):
         if view.state is OperationState.DONE:
             change_count = counted(changes, "change")
             message = f"{subject} is done: {change_count}"
-            self._tell(EventKind.OPERATION_ENDED, view, message, seconds=seconds, changes=changes)
+            self._record_event(EventKind.OPERATION_ENDED, view, message, seconds=seconds, changes=changes)
         else:
             reason = view.errors[0] if view.errors else "the cause is unknown"
             fields = {"seconds": seconds, "changes": changes, "errors": len(view.errors)}
-            self._tell(EventKind.OPERATION_FAILED, view, f"{subject} failed: {reason}", **fields)
+            self._record_event(EventKind.OPERATION_FAILED, view, f"{subject} failed: {reason}", **fields)
 
     def _settle(self, operation_id: str) -> None:
         """Run the callbacks of an operation that has ended or was evicted. The caller must hold the lock."""
         self._running.discard(operation_id)
-        for awaited, call in self._at_end.values():
+        for awaited, call in self._end_callbacks.values():
             if awaited == operation_id:
                 call()
 
@@ -192,7 +192,7 @@ class Operations(Watcher):
         key = object()
         with self._lock:
             if operation_id in self._running:
-                self._at_end[key] = operation_id, call
+                self._end_callbacks[key] = operation_id, call
             else:
                 call()
         try:
@@ -203,9 +203,11 @@ class Operations(Watcher):
             yield
         finally:
             with self._lock:
-                self._at_end.pop(key, None)
+                self._end_callbacks.pop(key, None)
 
-    def _tell(self, kind: EventKind, view: OperationView, message: str, **fields: str | float) -> None:
+    def _record_event(
+        self, kind: EventKind, view: OperationView, message: str, **fields: str | float
+    ) -> None:
         common_fields: dict[str, FieldValue] = {
             "operation": view.id,
             "of": view.kind,
@@ -236,11 +238,11 @@ class Operations(Watcher):
         """
         snapshot = self._loop.snapshot()
         with self._lock:
-            self._lock.wait_for(lambda: snapshot.last_pass.number <= self._passed, timeout)
+            self._lock.wait_for(lambda: snapshot.last_pass.number <= self._last_pass_number, timeout)
         return snapshot
 
 
-def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
+def _updated_view(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
     view = operation.view
     seconds = time.monotonic() - operation.started
     if last.number <= operation.since:
@@ -248,7 +250,7 @@ def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
             update={"done": step.done, "total": step.total, "step": step.name, "seconds": seconds}
         )
     outcome = last.outcomes.get(view.topology)
-    evaluate = _destroyed if view.kind == "destroy" else _applied
+    evaluate = _destroy_state if view.kind == "destroy" else _apply_state
     state, errors = evaluate(view, outcome, last.number > operation.stored)
     if last.stale:
         state, errors = OperationState.FAILED, (last.stale,)
@@ -266,10 +268,10 @@ def _look(operation: _Operation, last: Pass, step: PassStep) -> OperationView:
     )
 
 
-_Settled = tuple[OperationState, tuple[str, ...]]
+_StateAndErrors = tuple[OperationState, tuple[str, ...]]
 
 
-def _destroyed(_view: OperationView, outcome: Outcome | None, seen: bool) -> _Settled:
+def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
     """Return the state and the errors of a destroy operation after a reconcile pass.
 
     `seen` is true if the pass certainly read the database after the topology was deleted.
@@ -283,7 +285,7 @@ def _destroyed(_view: OperationView, outcome: Outcome | None, seen: bool) -> _Se
     return OperationState.FAILED, _reasons(outcome)
 
 
-def _applied(view: OperationView, outcome: Outcome | None, seen: bool) -> _Settled:
+def _apply_state(view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
     if outcome is None or outcome.gone:
         if seen:
             return OperationState.FAILED, ("the topology was destroyed while the operation was running",)

@@ -6,18 +6,18 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from vswitchctl.compiler.checksum_detour import needs_detour
-from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, unenforced
+from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, explain_unenforced_policy
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.feature import load_hooks
-from vswitchctl.intent.allocation import claims, underlays
+from vswitchctl.intent.allocation import claims, underlay_claims
 from vswitchctl.model.document.placement import is_here
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
-from vswitchctl.topology.graph.mtu import long_packets
+from vswitchctl.topology.graph.mtu import find_mtu_problems
 from vswitchctl.topology.object_reuse import shares_layout
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
@@ -61,13 +61,13 @@ def refuse_conflicts(
     underlay_users = {
         (claimed.host, claimed.what): stored.topology.name
         for stored in (*others.values(), candidate)
-        for claimed in underlays(stored.topology)
+        for claimed in underlay_claims(stored.topology)
     }
     problems, conflicts = list[str](), defaultdict[str, list[str]](list)
     any_use = taken | underlay_users
     wanted = [
         *((claimed, any_use) for claimed in claims(topology)),
-        *((claimed, taken) for claimed in underlays(topology)),
+        *((claimed, taken) for claimed in underlay_claims(topology)),
     ]
     for (place, claim, entity), users in wanted:
         kind, _, name = claim.partition(":")
@@ -85,7 +85,7 @@ def refuse_conflicts(
             # Skip this check for a bridge on a remote switch, because that bridge is not a device of this
             # host.
             if not isinstance(node, Bridge) or node.switch in (None, place):
-                problems += _not_ours(topology, kind, name, entity, netlink, ovs)
+                problems += _ownership_problems(topology, kind, name, entity, netlink, ovs)
     problems += [f"topology '{owner}' already uses {join_first(names)}" for owner, names in conflicts.items()]
     if problems:
         remedy = "rename the nodes, or remove the devices or topologies that use the same names"
@@ -97,7 +97,7 @@ def refuse_conflicts(
         raise Conflict(join_first(problems, "; "), remedy)
 
 
-def _not_ours(
+def _ownership_problems(
     topology: Topology, kind: str, name: str, entity: str, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[str]:
     """Yield the reasons why an entity cannot use the named device or namespace on this host."""
@@ -126,7 +126,7 @@ def _not_ours(
             yield f"{entity}: a device named '{name}' already exists, and vswitchctl did not create it"
 
 
-def refuse_loss_of_tc(
+def refuse_ingress_qdisc_loss(
     topology: Topology,
     ovs: ObservedOvs,
     filtered: Callable[[], Collection[str]],
@@ -168,14 +168,14 @@ def refuse_bypassed(topology: Topology, vms: VmFacts) -> None:
         if not isinstance(node, Vm):
             continue
         for mac in node.interfaces:
-            reason = unenforced(topology, f"{name}:{mac}", vms.vif(VifKey(node.domain, mac)))
+            reason = explain_unenforced_policy(topology, f"{name}:{mac}", vms.vif(VifKey(node.domain, mac)))
             if reason:
                 problems.append(f"interfaces/{name}:{mac}: {reason}")
     if problems:
-        raise Conflict(join_first(problems, "; "), ENFORCEABLE)
+        raise Conflict(join_first(problems, "; "), BYPASS_REMEDY)
 
 
-def refuse_taken_nics(topology: Topology, intent: Intent, vms: VmFacts) -> None:
+def refuse_duplicate_nics(topology: Topology, intent: Intent, vms: VmFacts) -> None:
     """Raise Conflict if a NIC is declared twice, once by its VM's name and once by its VM's UUID."""
     seen: dict[tuple[str, str], str] = {}
     others = [stored.declared for name, stored in sorted(intent.items()) if name != topology.name]
@@ -204,7 +204,7 @@ def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) 
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 
-def warnings_of(
+def topology_warnings(
     topology: Topology, here: Topology, netlink: ObservedNetlink, facts: Facts
 ) -> tuple[str, ...]:
     """Return the warnings about a topology's declarations, missing uplinks, MTUs and checksum offload.
@@ -219,12 +219,12 @@ def warnings_of(
                 f"nodes/{name}: device '{device}' does not exist yet, so the uplink's port stays "
                 "pending until the device appears"
             )
-    mtu_problems = long_packets(topology, lambda key: facts.vms.vif(key).mtu)
+    mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu)
     warnings += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in mtu_problems]
-    return (*warnings, *_checksums(here, facts))
+    return (*warnings, *_checksum_warnings(here, facts))
 
 
-def _checksums(topology: Topology, facts: Facts) -> Iterator[str]:
+def _checksum_warnings(topology: Topology, facts: Facts) -> Iterator[str]:
     """Yield a warning for each VM that uses checksum offload on a bridge with the userspace datapath.
 
     That datapath forwards packets with incomplete checksums. The offload can be disabled only in the VM's

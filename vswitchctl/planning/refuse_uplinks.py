@@ -4,15 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from vswitchctl.compiler.used_uplinks import KernelUplink, abandoned, coming, hindrance
-from vswitchctl.diagnostics.doctor.addresses import idle_addresses
+from vswitchctl.compiler.used_uplinks import (
+    KernelUplink,
+    find_unsharing_conflict,
+    find_uplink_conflict,
+    unattached_devices,
+)
+from vswitchctl.diagnostics.doctor.addresses import find_unreachable_addresses
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 
-Uses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
+ReadDeviceUses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
 """A function that returns how the host uses each named device. Missing devices are omitted."""
 
 
@@ -20,7 +25,7 @@ def refuse_used_uplinks(
     candidate: Stored,
     uplinks: Sequence[KernelUplink],
     ovs: ObservedOvs,
-    uses: Uses,
+    uses: ReadDeviceUses,
     moved: Collection[str] = (),
 ) -> None:
     """Raise Conflict if a device that this host needs would become a port of the kernel datapath.
@@ -29,19 +34,21 @@ def refuse_used_uplinks(
     already moved to a bridge port. The reconcile loop makes the same decision in
     `compiler/wiring_uplinks.py`.
     """
-    devices = coming((uplink.device for uplink in uplinks), ovs)
+    devices = unattached_devices((uplink.device for uplink in uplinks), ovs)
     device_uses = uses(devices) if devices else {}
     for uplink in uplinks:
         use = device_uses.get(uplink.device)
-        problem = abandoned(uplink, moved) or (None if use is None else hindrance(uplink, use))
+        problem = find_unsharing_conflict(uplink, moved) or (
+            None if use is None else find_uplink_conflict(uplink, use)
+        )
         if problem is not None:
             source = candidate.source(f"nodes/{uplink.name}")
             location = f"nodes/{uplink.name}{f' ({source})' if source else ''}"
             raise Conflict(f"{location}: {problem.what}", problem.remedy)
 
 
-def idle_warnings(here: Topology, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[str]:
+def unreachable_address_warnings(here: Topology, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[str]:
     """Yield a warning for each device on which the host's own IP addresses are unreachable."""
     kernel_bridges = {name for name, spec in ovs.owned.bridges.items() if spec.datapath_type == "system"}
-    for problem in idle_addresses(here, netlink.addressed, kernel_bridges):
+    for problem in find_unreachable_addresses(here, netlink.addressed, kernel_bridges):
         yield f"{problem.entity}: {problem.found}; {problem.remedy}"

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
 
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.doctor.switch import MIN_OVS_VERSION
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.errors import ApplyError, Conflict, RetryableError, Unreachable
@@ -17,11 +17,11 @@ from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.pipeline.app import App
 from vswitchctl.planning.refuse import refuse_conflicts
-from vswitchctl.planning.view import machine_view
+from vswitchctl.planning.view import build_host_plan
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.handle import LoopHandle
 
-Reached = AbstractContextManager[LoopHandle]
+SwitchConnection = AbstractContextManager[LoopHandle]
 
 
 class RemotePlanner:
@@ -40,7 +40,7 @@ class RemotePlanner:
         if the stored topology already contains that switch.
         """
         stored = intent.get(candidate.topology.name)
-        switches = tuple(self._reached(candidate))
+        switches = tuple(self._switch_connections(candidate))
         before = remote_switches(stored.topology) if switches and stored is not None else {}
         return tuple(
             self._plan(place, switch, reached, candidate, intent, flows=flows, impact=impact, known=is_stored)
@@ -51,15 +51,15 @@ class RemotePlanner:
     def plan_destroy(self, stored: Stored) -> tuple[PlanView, ...]:
         """Return the plans for removing a topology from the remote switches that this daemon manages."""
         return tuple(
-            _left(switch, reached, stored)
-            for _, switch, reached in self._reached(stored)
+            _plan_removal(switch, reached, stored)
+            for _, switch, reached in self._switch_connections(stored)
             if self._manages(switch)
         )
 
     def _manages(self, switch: RemoteSwitch) -> bool:
         return switch.manager == self._loop.host
 
-    def _reached(self, stored: Stored) -> Iterator[tuple[str, RemoteSwitch, Reached]]:
+    def _switch_connections(self, stored: Stored) -> Iterator[tuple[str, RemoteSwitch, SwitchConnection]]:
         remote = self._loop.remote
         if remote is not None:
             for place, switch in remote_switches(stored.topology).items():
@@ -69,7 +69,7 @@ class RemotePlanner:
         self,
         place: str,
         switch: RemoteSwitch,
-        reached: Reached,
+        reached: SwitchConnection,
         candidate: Stored,
         intent: Intent,
         *,
@@ -87,14 +87,16 @@ class RemotePlanner:
                 facts = switch_loop.preview.facts(ovs, netlink)
                 desired = compile_topology(candidate, facts, self._apps)
                 if desired.pending:
-                    desired = compile_topology(candidate, provisional(desired, facts), self._apps)
+                    desired = compile_topology(
+                        candidate, with_placeholder_ofports(desired, facts), self._apps
+                    )
                 _refuse_incapable(place, switch_loop, ovs, desired, known=known)
-                view = machine_view(switch_loop, candidate, desired, netlink, ovs, flows=flows)
+                view = build_host_plan(switch_loop, candidate, desired, netlink, ovs, flows=flows)
                 return with_impact(intent, candidate, view, desired) if impact else view
             except (Unreachable, ApplyError) as error:
                 if known or not self._manages(switch):
-                    return _away(candidate, switch, error)
-                raise Conflict(f"nodes/{_some(switch)}: {error.message}", error.remedy) from error
+                    return _unreachable_plan(candidate, switch, error)
+                raise Conflict(f"nodes/{_first_bridge(switch)}: {error.message}", error.remedy) from error
 
 
 def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs) -> None:
@@ -104,21 +106,22 @@ def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs)
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
 
 
-def _left(switch: RemoteSwitch, reached: Reached, stored: Stored) -> PlanView:
+def _plan_removal(switch: RemoteSwitch, reached: SwitchConnection, stored: Stored) -> PlanView:
     with reached as switch_loop:
         try:
             ovs = switch_loop.ovs.read()
             netlink = switch_loop.preview.read_netlink(ovs)
             _require_sessions(switch, switch_loop, ovs)
-            return machine_view(switch_loop, stored, DesiredState(), netlink, ovs, flows=False)
+            return build_host_plan(switch_loop, stored, DesiredState(), netlink, ovs, flows=False)
         except (Unreachable, ApplyError) as error:
-            return _away(stored, switch, error)
+            return _unreachable_plan(stored, switch, error)
 
 
-def _away(stored: Stored, switch: RemoteSwitch, error: RetryableError) -> PlanView:
+def _unreachable_plan(stored: Stored, switch: RemoteSwitch, error: RetryableError) -> PlanView:
     """Return the plan for an unreachable switch, which only warns that the changes are unknown."""
     warning = (
-        f"the changes for the remote switch of node {_some(switch)} are unknown: {error.message}; run "
+        f"the changes for the remote switch of node {_first_bridge(switch)} "
+        f"are unknown: {error.message}; run "
         "'vswitchctl plan' again when the switch is reachable"
     )
     return PlanView(
@@ -126,7 +129,7 @@ def _away(stored: Stored, switch: RemoteSwitch, error: RetryableError) -> PlanVi
     )
 
 
-def _some(switch: RemoteSwitch) -> str:
+def _first_bridge(switch: RemoteSwitch) -> str:
     return next(iter(switch.sessions))
 
 

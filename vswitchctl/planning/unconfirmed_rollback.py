@@ -27,7 +27,7 @@ jump, for example when NTP sets it after a boot.
 RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
-OTHERS_WAIT = timedelta(seconds=scaled(5.0))
+OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
 """Other hosts wait this long for the host that applied a change to roll the change back.
 
 The other hosts then perform the rollback, because the change may have disconnected that host.
@@ -63,8 +63,8 @@ class UnconfirmedChanges(Worker, Watcher):
         self._store = store
         self._roll_back = roll_back
         self._journal = journal
-        self._settled: frozenset[Unconfirmed] = frozenset()
-        self._complaint = ""
+        self._handled: frozenset[Unconfirmed] = frozenset()
+        self._last_error = ""
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker after each reconcile pass."""
@@ -73,16 +73,18 @@ class UnconfirmedChanges(Worker, Watcher):
     def _look(self) -> float:
         """Roll back the expired changes, and return the number of seconds until the next check."""
         waiting = frozenset(self._store.unconfirmed())
-        self._settled &= waiting
-        for change in sorted(waiting - self._settled):
-            if self._left(change) <= 0:
+        self._handled &= waiting
+        for change in sorted(waiting - self._handled):
+            if self._seconds_until_rollback(change) <= 0:
                 self._expire(change)
-        delays = [self._left(change) or RETRY_INTERVAL for change in waiting - self._settled]
+        delays = [
+            self._seconds_until_rollback(change) or RETRY_INTERVAL for change in waiting - self._handled
+        ]
         return min([LOOK_INTERVAL, *delays])
 
-    def _left(self, one: Unconfirmed) -> float:
+    def _seconds_until_rollback(self, one: Unconfirmed) -> float:
         """Return the seconds until this host must roll back a change, or 0 if the rollback is due."""
-        until = one.until if one.host == self._host else one.until + OTHERS_WAIT
+        until = one.until if one.host == self._host else one.until + OTHER_HOSTS_DELAY
         return max(0.0, (until - datetime.now(UTC)).total_seconds())
 
     def _expire(self, one: Unconfirmed) -> None:
@@ -91,7 +93,7 @@ class UnconfirmedChanges(Worker, Watcher):
         except (NotFound, Outdated, Forbidden) as error:
             # Either the change is no longer pending, or another host must roll it back. Only members of the
             # database cluster may write topologies.
-            self._settled |= {one}
+            self._handled |= {one}
             LOG.info(
                 (
                     "this host skips the automatic rollback of unconfirmed generation %s of topology %s. "
@@ -104,8 +106,8 @@ class UnconfirmedChanges(Worker, Watcher):
             )
             return
         except VswitchctlError as error:
-            if str(error) != self._complaint:
-                self._complaint = str(error)
+            if str(error) != self._last_error:
+                self._last_error = str(error)
                 LOG.warning(
                     "cannot roll back topology '%s' yet: %s",
                     one.topology,
@@ -113,7 +115,7 @@ class UnconfirmedChanges(Worker, Watcher):
                     extra={"topology": one.topology},
                 )
             return
-        self._settled |= {one}
+        self._handled |= {one}
         message = (
             f"generation {one.generation} of topology {one.topology} was not confirmed in time, "
             f"so the topology is rolled back to generation {one.back}"

@@ -11,7 +11,7 @@ from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, ObservedOvs
 from vswitchctl.model.views.plan import FlowCount, PlanView
-from vswitchctl.planning.vm_protection import limits_left_off
+from vswitchctl.planning.vm_protection import lost_limit_warnings
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.handle import LoopHandle
 
@@ -46,7 +46,7 @@ def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> I
         yield ". ".join([move, *moved, confirm, rename])
 
 
-def machine_view(
+def build_host_plan(
     loop: LoopHandle,
     stored: Stored,
     desired: DesiredState,
@@ -67,7 +67,7 @@ def machine_view(
     changes = [c for c in wiring if c.owner.topology == name]
     released = {str(c.key) for c in changes if c.kind is Kind.TAP and c.action is Action.REMOVE}
     if released and vms is not None:
-        warnings += tuple(limits_left_off(released, vms))
+        warnings += tuple(lost_limit_warnings(released, vms))
     warnings += tuple(host_port_warnings(changes, netlink))
     views = [change_view(change, stored.sources) for change in changes]
     counts = []

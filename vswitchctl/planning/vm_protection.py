@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
-from vswitchctl.compiler.libvirt_protection import join_sentences, unprotected
+from vswitchctl.compiler.libvirt_protection import find_unprotected_interfaces, join_sentences
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.intent import Stored
@@ -17,7 +17,7 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
     `here` is the part of the new topology on this host, and `known` is the stored topology. An interface that
     the stored topology already connects causes only a warning, so that it does not block unrelated changes.
     """
-    unprotected_nics = list(unprotected(here, vms))
+    unprotected_nics = list(find_unprotected_interfaces(here, vms))
     linked = (
         {end for link in known.links for end in link.ends}
         if unprotected_nics and known is not None
@@ -31,9 +31,9 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
         raise Conflict(". ".join(problems), join_sentences(lost.remedy for _, lost in newly_unprotected[:4]))
 
 
-def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
+def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
     """Yield warnings about interfaces that have lost a libvirt protection, and about renamed VMs."""
-    for end, lost in unprotected(here, vms):
+    for end, lost in find_unprotected_interfaces(here, vms):
         yield f"interfaces/{end}: {lost.what}; {lost.remedy}"
     for name, node in here.nodes.items() if vms.names else ():
         if isinstance(node, Vm) and node.domain not in vms.domains:
@@ -42,7 +42,7 @@ def machine_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
                 yield f"nodes/{name}: {vms.vif(VifKey(node.domain, renamed)).reason}"
 
 
-def lost_members(
+def disconnected_vm_warnings(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
     """Yield a warning for each VM that joined a network through libvirt and would be disconnected.
@@ -69,7 +69,7 @@ def lost_members(
             yield f"{warning}: {reason}" if reason else warning
 
 
-def limits_left_off(released: Collection[str], vms: VmFacts) -> Iterator[str]:
+def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str]:
     """Yield a warning for each VM whose libvirt <outbound> limit is missing after its TAP is released.
 
     `released` contains the TAP devices that leave the switch. libvirt sets the limit only when the VM starts,

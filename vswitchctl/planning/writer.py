@@ -14,7 +14,7 @@ from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.planning.cluster_progress import Everywhere
+from vswitchctl.planning.cluster_progress import ClusterOperations
 from vswitchctl.planning.entity_changes import node_change, refuse_invalid_change
 from vswitchctl.planning.older_hosts import refuse_new_entity_keys
 from vswitchctl.planning.plan import Planner
@@ -35,7 +35,7 @@ class TopologyWriter:
         store: Database,
         inventory: DeclaredService,
         planner: Planner,
-        operations: Everywhere,
+        operations: ClusterOperations,
         journal: Journal,
     ) -> None:
         self._store = store
@@ -69,7 +69,9 @@ class TopologyWriter:
                 f"generation {operation.generation} of topology {operation.topology} will be rolled back in "
                 f"{counted(confirm, 'second')} unless you confirm it"
             )
-            self._tell(EventKind.CONFIRMATION_AWAITED, operation.topology, operation.generation, message)
+            self._record_event(
+                EventKind.CONFIRMATION_AWAITED, operation.topology, operation.generation, message
+            )
         return operation
 
     def _write(
@@ -80,14 +82,14 @@ class TopologyWriter:
         stored = self._store.write(document.topology, document.sources, exact=document.exact, **how)
         return self._operations.begin(kind, stored, since)
 
-    def _tell(self, kind: EventKind, topology: str, generation: int, message: str) -> None:
+    def _record_event(self, kind: EventKind, topology: str, generation: int, message: str) -> None:
         self._journal.record(NewEvent(kind, message, topology, "", {"generation": generation}))
 
     def confirm(self, topology: str) -> GenerationView:
         """Confirm a topology's pending change. Raises NotFound if no change awaits confirmation."""
         generation = self._store.confirm(topology).generation
         message = f"generation {generation} of topology {topology} is confirmed"
-        self._tell(EventKind.CONFIRMATION_GIVEN, topology, generation, message)
+        self._record_event(EventKind.CONFIRMATION_GIVEN, topology, generation, message)
         return next(entry for entry in self._inventory.history(topology) if entry.generation == generation)
 
     def roll_back_unconfirmed(self, waiting: Unconfirmed) -> OperationView:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
-FIRST, LONGEST = 0.5, 30.0
+MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.5, 30.0
 """The delay between retries starts at FIRST seconds, and doubles up to LONGEST seconds."""
 
 MAX_DOUBLINGS = 32
@@ -29,7 +29,9 @@ class BackOff:
     def failed(self, owner: Owner, now: float) -> None:
         tries = self._tries.get(owner, 0)
         self._tries[owner] = tries + 1
-        self._due[owner] = now + min(LONGEST, FIRST * 2.0 ** min(tries, MAX_DOUBLINGS))
+        self._due[owner] = now + min(
+            MAX_RETRY_INTERVAL, MIN_RETRY_INTERVAL * 2.0 ** min(tries, MAX_DOUBLINGS)
+        )
 
     def succeeded(self, owner: Owner) -> None:
         self._tries.pop(owner, None)

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from vswitchctl.compiler.used_uplinks import HANDLED, coming
+from vswitchctl.compiler.used_uplinks import RX_HANDLER_KINDS, unattached_devices
 from vswitchctl.drivers.boot_records import BootRecords
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.host_device import AwaitedUse, DeviceUse, host_port
@@ -39,7 +39,9 @@ def configuration_of(use: DeviceUse) -> set[str]:
         "an IPv6 address": use.addresses and not has_ipv4,
         "the default route": use.default_route,
         "a master device": use.master and use.master_kind != "openvswitch",
-        "a macvlan or ipvlan device": any(kind in HANDLED and "vlan" in kind for kind in use.above.values()),
+        "a macvlan or ipvlan device": any(
+            kind in RX_HANDLER_KINDS and "vlan" in kind for kind in use.above.values()
+        ),
     }
     return {kind for kind, is_present in kinds.items() if is_present}
 
@@ -91,7 +93,7 @@ class BootGuard(Watcher):
         # topology's uplinks, although the host still uses them.
         if after.stale or desired.faults or after.netlink is None or after.ovs is None:
             return
-        left_to_host, devices = coming(desired.uplinks, after.ovs), after.netlink.addressed
+        left_to_host, devices = unattached_devices(desired.uplinks, after.ovs), after.netlink.addressed
         self._awaited &= left_to_host
         host_devices = {nic: nic for nic in left_to_host - self._awaited}
         host_devices |= {nic: host_port(nic) for nic in desired.netlink.host_ports}

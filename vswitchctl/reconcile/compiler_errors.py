@@ -95,7 +95,7 @@ class ContainedCompiler:
                 break
             except Exception as error:
                 name, began = self._current
-                culprit = name or self._compiler.find_culprit(facts, partial(self._age, ovs))
+                culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
                 if culprit is None and may_retry:  # The error did not recur during the search for its cause.
                     LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
                     may_retry = False
@@ -126,7 +126,7 @@ class ContainedCompiler:
         self._current = topology, time.monotonic()
         self._on_topology(topology)
 
-    def _age(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
+    def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
         """Return the sort key with which `find_culprit` tries older tunnels first.
 
         The key says whether the tunnels are unchanged since the last pass, and whether the topology has

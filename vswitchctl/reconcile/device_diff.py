@@ -69,7 +69,7 @@ class WiringPlanner:
         self, desired_netlink: NetlinkState, desired_ovs: OvsState, netlink: ObservedNetlink, ovs: ObservedOvs
     ) -> WiringPlan:
         """Return the device changes that lead to the desired state, reusing cached comparisons."""
-        observed = _with_broken(netlink)
+        observed = _with_broken_pairs(netlink)
         changes = self._changes
         links = [
             *changes[Kind.NAMESPACE](desired_netlink.namespaces, observed.namespaces),
@@ -85,17 +85,21 @@ class WiringPlanner:
         # Removals run in reverse order. Listing host ports last ensures that the host's addresses are moved
         # off a veth pair before the pair is deleted.
         links += changes[Kind.HOST_PORT](desired_netlink.host_ports, observed.host_ports)
-        return _ordered(links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays))
+        return _order_changes(
+            links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays)
+        )
 
 
-def _ordered(links: Sequence[Change], ports: Sequence[Change], underlays: Sequence[Change]) -> WiringPlan:
+def _order_changes(
+    links: Sequence[Change], ports: Sequence[Change], underlays: Sequence[Change]
+) -> WiringPlan:
     leaving = [c for c in ports if c.action is Action.REMOVE]
     staying = (c for c in ports if c.kind is Kind.PORT and c.action is not Action.REMOVE)
-    arriving = {name for change in staying for name in _names(change.key, change.desired)}
+    arriving = {name for change in staying for name in _port_and_device_names(change.key, change.desired)}
     moving = [
         c
         for c in leaving
-        if _is_port(c, Action.REMOVE) and not arriving.isdisjoint(_names(c.key, c.observed))
+        if _is_port(c, Action.REMOVE) and not arriving.isdisjoint(_port_and_device_names(c.key, c.observed))
     ]
     return WiringPlan(
         netlink_up=[
@@ -110,7 +114,7 @@ def _ordered(links: Sequence[Change], ports: Sequence[Change], underlays: Sequen
     )
 
 
-def leaving_first(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
+def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
     """Return the port removals that must run before their bridges change the datapath type.
 
     Otherwise, the bridge would move the devices of these ports to the new datapath.
@@ -136,7 +140,7 @@ def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     ]
 
 
-def under_ports(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
+def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
     """Check whether any change creates a veth device that an existing Open vSwitch port refers to.
 
     Such a port may still be attached to an earlier device with the same name.
@@ -148,7 +152,7 @@ def under_ports(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
     )
 
 
-def cuts_off(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
+def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
     """Check whether adding an uplink port would disconnect the host.
 
     A host that shares an uplink needs a replacement device (its host port) before the uplink joins a bridge.
@@ -184,7 +188,7 @@ def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     ]
 
 
-def _names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
+def _port_and_device_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
     """Return the names of a port and its devices.
 
     The device names are needed to detect a device that joins or leaves a bond.
@@ -196,7 +200,7 @@ def _is_port(change: Change, action: Action) -> bool:
     return change.kind is Kind.PORT and change.action is action
 
 
-def _with_broken(netlink: ObservedNetlink) -> NetlinkState:
+def _with_broken_pairs(netlink: ObservedNetlink) -> NetlinkState:
     """Return the devices that vswitchctl owns, including veth pairs with a missing end.
 
     A broken pair never equals a desired pair, so the plan either repairs or removes the broken pair.
@@ -251,15 +255,15 @@ def difference(there: Any, wanted: Any) -> str:
         ):
             parts.append(difference(before, after))
         else:
-            parts.append(f"{spec.name} {_show(before)} -> {_show(after)}")
+            parts.append(f"{spec.name} {_format_value(before)} -> {_format_value(after)}")
     return ", ".join(parts)
 
 
-def _show(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, Owner):
         return value.text
     if isinstance(value, frozenset):
-        return "{" + ", ".join(sorted(_show(item) for item in value)) + "}"
+        return "{" + ", ".join(sorted(_format_value(item) for item in value)) + "}"
     if hasattr(value, "to") and hasattr(value, "via"):
         return f"{value.to} via {value.via}" if value.via else str(value.to)
     return "none" if value in (None, "") else str(value)

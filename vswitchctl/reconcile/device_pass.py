@@ -14,7 +14,12 @@ from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner, PortKey, Remark, whole_topology
 from vswitchctl.reconcile.backoff import BackOff
-from vswitchctl.reconcile.device_diff import WiringPlan, cuts_off, leaving_first, under_ports
+from vswitchctl.reconcile.device_diff import (
+    WiringPlan,
+    disconnects_host,
+    recreates_port_device,
+    removals_before_datapath_change,
+)
 from vswitchctl.reconcile.faulty_topologies import without_held_pairs
 from vswitchctl.reconcile.flow_pass import FlowPass
 from vswitchctl.reconcile.host_state import HostState
@@ -24,13 +29,13 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-OFPORT_WAIT = scaled(10.0)
+OFPORT_TIMEOUT = scaled(10.0)
 """A reconcile pass waits this many seconds for Open vSwitch to assign numbers to new ports.
 
 A number that is assigned later triggers another pass.
 """
 
-REMOVAL_WAIT = scaled(60.0)
+REMOVAL_TIMEOUT = scaled(60.0)
 """Open vSwitch has this many seconds to delete ports.
 
 Deleting a port takes about 14 ms on the userspace datapath.
@@ -40,7 +45,9 @@ SERVICE_TIMEOUT = scaled(0.5)
 """Each DHCP service extends the watchdog timeout of a reconcile pass by this many seconds."""
 
 
-def split(changes: Iterable[Change], is_first: Callable[[Change], bool]) -> tuple[list[Change], list[Change]]:
+def partition_changes(
+    changes: Iterable[Change], is_first: Callable[[Change], bool]
+) -> tuple[list[Change], list[Change]]:
     """Return two lists: the changes for which `is_first` is true, and the remaining changes."""
     groups: tuple[list[Change], list[Change]] = [], []
     for change in changes:
@@ -66,15 +73,15 @@ def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner
     This happens, for example, if a TAP device disappears while it is being attached. The failed change is
     then obsolete, so the entity's remaining changes need not wait for a back-off delay.
     """
-    tried_keys = {_what(change) for change in attempted}
+    tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
     todo = [change for change in after if change.owner in tried]
     return {change.owner for change in todo} - {
-        change.owner for change in todo if _what(change) in tried_keys
+        change.owner for change in todo if _change_key(change) in tried_keys
     }
 
 
-def _what(change: Change) -> tuple[Kind, Action, object, Owner, object]:
+def _change_key(change: Change) -> tuple[Kind, Action, object, Owner, object]:
     return change.kind, change.action, change.key, change.owner, change.desired
 
 
@@ -102,7 +109,7 @@ class DevicePass:
         self._failures: dict[Owner, str] = {}
         self._tried: set[Owner] = set()
         self._attempted = flows.pass_changes.changes
-        self._before = self._plan()
+        self._initial_plan = self._plan()
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
@@ -127,37 +134,41 @@ class DevicePass:
         Bridges come first, so that Open vSwitch creates the bridges while the daemon creates the kernel
         devices. The daemon then reads the kernel devices back while Open vSwitch opens the ports.
         """
-        plan, ovs, netlink = self._before, self._state.ovs, self._state.netlink
+        plan, ovs, netlink = self._initial_plan, self._state.ovs, self._state.netlink
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
-        self._apply("bridges", ovs.apply, [*leaving_first(plan.ovs_down, bridges), *bridges])
-        taps, links = split(plan.netlink_up, self._is_free)
-        with beside(self._fill(plan) if links else None):
+        self._apply(
+            "bridges", ovs.apply, [*removals_before_datapath_change(plan.ovs_down, bridges), *bridges]
+        )
+        taps, links = partition_changes(plan.netlink_up, self._is_unbridged_tap)
+        with beside(self._new_bridge_flow_installer(plan) if links else None):
             self._apply("links and namespaces", netlink.apply, links)
-        if under_ports(links, self.ovs):
+        if recreates_port_device(links, self.ovs):
             plan = self._plan()
         stale = self._state.stale_ports(self.netlink, self.ovs)
         if stale:
             self._apply("ports to reopen", ovs.apply, stale)
-            ovs.wait_applied(OFPORT_WAIT)
+            ovs.wait_applied(OFPORT_TIMEOUT)
             plan = self._plan()
             self._count_as_gone({change.key for change in stale} - self.ovs.ofports.keys())
         ports = [change for change in plan.ovs_up if change.kind is Kind.PORT]
-        ports = [change for change in ports if not cuts_off(change, self.desired.netlink, netlink.read)]
+        ports = [
+            change for change in ports if not disconnects_host(change, self.desired.netlink, netlink.read)
+        ]
         requested_numbers = ovs.ofports_of(self._backoff.allowed(ports))
         with beside(netlink.read if links else None):
             self._apply("ports", ovs.apply, ports)
-        self._flow_ahead(requested_numbers)
+        self._install_port_flows_early(requested_numbers)
         self._apply("TAPs", netlink.apply, taps)
         if ports:
             netlink.read()
             unnumbered = [key for key in self.desired.ovs.ports if key not in self.ovs.ofports]
-            ovs.wait_ofports(unnumbered, OFPORT_WAIT)
+            ovs.wait_ofports(unnumbered, OFPORT_TIMEOUT)
         self._state.protection.follow(self._intent, self.desired)
         self._state.protection.repair()
         if self._tried:
             plan = self._plan()
         self._state.set_uplinks_up(self.netlink, self.ovs)
-        underlays = [change for change in plan.underlay_up if not self._awaits(change)]
+        underlays = [change for change in plan.underlay_up if not self._awaits_device(change)]
         self._apply("underlay", self._apply_underlays, underlays)
         host_ports = [change for change in plan.host_up if self._is_connected(change)]
         self._apply("addresses of the host", netlink.apply, host_ports)
@@ -188,7 +199,7 @@ class DevicePass:
         port_names = {key.name for key in self.ovs.ofports}
         return {change.key, host_port_peer(change.key)} <= port_names
 
-    def _is_free(self, change: Change) -> bool:
+    def _is_unbridged_tap(self, change: Change) -> bool:
         """Check whether a change concerns a TAP device that neither joins nor leaves a Linux bridge.
 
         Open vSwitch can open such a TAP device without preparation. ovs-vswitchd scans all ports after every
@@ -198,7 +209,7 @@ class DevicePass:
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
         )
 
-    def _fill(self, plan: WiringPlan) -> Callable[[], None] | None:
+    def _new_bridge_flow_installer(self, plan: WiringPlan) -> Callable[[], None] | None:
         """Return a function that installs the flows of new bridges, or None if no bridge is new.
 
         The flows use the requested port numbers, so they can be installed before the ports exist. Open
@@ -220,7 +231,7 @@ class DevicePass:
 
         return fill
 
-    def _flow_ahead(self, ofports: Mapping[PortKey, int]) -> None:
+    def _install_port_flows_early(self, ofports: Mapping[PortKey, int]) -> None:
         """Install the flows for new ports while Open vSwitch is still opening the ports.
 
         `ofports` holds the requested port numbers. Only bridges whose flows are in sync are updated, because
@@ -234,7 +245,7 @@ class DevicePass:
             bridges = sorted({key.bridge for key in numbers})
             self._flows.correct_ahead(self.desired, bridges, self.ovs.owned.bridges)
 
-    def _awaits(self, change: Change) -> bool:
+    def _awaits_device(self, change: Change) -> bool:
         """Check whether an underlay change needs a device that does not exist yet.
 
         When ovs-vswitchd creates the device, an event triggers another reconcile pass.
@@ -249,14 +260,14 @@ class DevicePass:
         faults, ovs = self.desired.faults, self._state.ovs
         # A compiler error can appear late in the pass, after new ports have received their numbers. In that
         # case, plan the removals again, so that the faulty topology keeps its old devices.
-        plan = self._compare() if faults else self._before
+        plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
             held = (name for name, spec in namespaces if spec.owner.topology in faults)
             self._state.services.retire({*self.desired.services, *held})
         self._apply("underlay to remove", self._apply_underlays, plan.underlay_down)
         self._apply("ports and bridges to remove", ovs.apply, plan.ovs_down)
-        is_held = any(self._is_held(change) for change in plan.ovs_down)
+        is_held = any(self._releases_device(change) for change in plan.ovs_down)
         returns_devices = any(
             change.kind is Kind.HOST_PORT or (change.kind is Kind.TAP and change.observed.former)
             for change in plan.netlink_down
@@ -271,10 +282,10 @@ class DevicePass:
             self._await_removals()
 
     def _await_removals(self) -> None:
-        self._state.lock.progress("waiting for Open vSwitch to delete ports", REMOVAL_WAIT)
-        self._state.ovs.wait_applied(REMOVAL_WAIT)
+        self._state.lock.progress("waiting for Open vSwitch to delete ports", REMOVAL_TIMEOUT)
+        self._state.ovs.wait_applied(REMOVAL_TIMEOUT)
 
-    def _is_held(self, change: Change) -> bool:
+    def _releases_device(self, change: Change) -> bool:
         """Check whether a removal requires ovs-vswitchd to release a device that still exists."""
         devices = change.observed.devices(change.key.name) if change.kind is Kind.PORT else ()
         return not devices or not self.netlink.devices.keys().isdisjoint(devices)
@@ -316,9 +327,9 @@ class DevicePass:
     def outcomes(self, last: Mapping[str, Outcome]) -> dict[str, Outcome]:
         """Read the devices again after the changes, and return the outcome of each topology."""
         unprotected = self._state.protection.repair()
-        plan = self._plan() if self._tried else self._before
+        plan = self._plan() if self._tried else self._initial_plan
         remaining = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
-        awaited, missing = split(remaining, self._awaits)
+        awaited, missing = partition_changes(remaining, self._awaits_device)
         pending = dict(self.desired.pending)
         for item in awaited:
             pending[item.owner] = f"device '{item.name}' or device '{item.desired.device}' does not exist yet"

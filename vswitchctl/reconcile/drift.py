@@ -21,7 +21,7 @@ from vswitchctl.pipeline.cookies import RULE_BITS
 from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Pass, PassChanges
 
-SHOWN = 5
+MAX_LISTED_RESOURCES = 5
 """A drift message lists at most this many resources of one entity."""
 
 
@@ -39,11 +39,11 @@ class Drift:
 
     @property
     def text(self) -> str:
-        more = len(self.what) - SHOWN
-        return "; ".join([*self.what[:SHOWN], *([f"and {more} more"] if more > 0 else [])])
+        more = len(self.what) - MAX_LISTED_RESOURCES
+        return "; ".join([*self.what[:MAX_LISTED_RESOURCES], *([f"and {more} more"] if more > 0 else [])])
 
 
-class _Found(NamedTuple):
+class _Difference(NamedTuple):
     owner: Owner
     what: str
     bridge: str = ""
@@ -55,11 +55,11 @@ def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Dr
     if not before.outcomes or not (pass_changes.changes or pass_changes.flows or pass_changes.meters):
         return ()
     differences = (
-        *_devices(before.desired, after.desired, pass_changes.changes),
-        *_flows(before.desired, after.desired, pass_changes.flows),
-        *_meters(before.desired, after.desired, pass_changes.meters),
+        *_find_device_drift(before.desired, after.desired, pass_changes.changes),
+        *_find_flow_drift(before.desired, after.desired, pass_changes.flows),
+        *_find_meter_drift(before.desired, after.desired, pass_changes.meters),
     )
-    by_owner: dict[Owner, list[_Found]] = defaultdict(list)
+    by_owner: dict[Owner, list[_Difference]] = defaultdict(list)
     for difference in differences:
         if settled(before, difference.owner):
             by_owner[difference.owner].append(difference)
@@ -96,13 +96,15 @@ def healed(drift: Drift, after: Pass) -> bool:
     return not any(owner in outcome.failures or owner in outcome.pending for owner in owners)
 
 
-def _devices(was: DesiredState, now: DesiredState, changes: Iterable[Change]) -> Iterator[_Found]:
+def _find_device_drift(
+    was: DesiredState, now: DesiredState, changes: Iterable[Change]
+) -> Iterator[_Difference]:
     for change in changes:
         before, after = _declared(was, change.kind), _declared(now, change.kind)
         if before.get(change.key) == after.get(change.key):
             # If a port is removed and added again, only the last change is reported.
             resource = f"{change.kind} {change.name}"
-            yield _Found(change.owner, f"{resource}: {change.reason}", resource=resource)
+            yield _Difference(change.owner, f"{resource}: {change.reason}", resource=resource)
 
 
 def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
@@ -121,7 +123,7 @@ def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
     return by_kind[kind]
 
 
-_WORDS = "missing", "altered", "not declared"
+_DRIFT_KINDS = "missing", "altered", "not declared"
 _ONE_FLOW = {
     "missing": "1 flow of bridge {bridge} is missing",
     "altered": "1 flow of bridge {bridge} differs from the expected flow",
@@ -139,9 +141,9 @@ _METER = {
 }
 
 
-def _flows(
+def _find_flow_drift(
     was: DesiredState, now: DesiredState, deltas: Sequence[tuple[str, Delta[FlowKey, FlowValue]]]
-) -> Iterator[_Found]:
+) -> Iterator[_Difference]:
     for bridge, delta in deltas:
         before, after = was.flows.get(bridge), now.flows.get(bridge)
         if before is None or after is None or bridge not in now.ovs.bridges:
@@ -149,13 +151,13 @@ def _flows(
         # Different table objects may hold equal flows, so compare their content. A flow that is in neither
         # `old_flows` nor `new_flows` has the same desired value as before.
         old_flows, new_flows = ({}, {}) if before is after else after.changed_since(before)
-        for word, values in _values(delta, old_flows, new_flows):
+        for word, values in _drifted_flow_values(delta, old_flows, new_flows):
             counts = Counter(map(_OWNERS_BYTES, values))
             for prefix, count in counts.items():
                 number = int.from_bytes(prefix, "big") << RULE_BITS
                 owner = now.cookies.get(number) or was.cookies.get(number) or now.ovs.bridges[bridge].owner
                 text = (_ONE_FLOW if count == 1 else _SEVERAL_FLOWS)[word].format(count=count, bridge=bridge)
-                yield _Found(owner, text, bridge)
+                yield _Difference(owner, text, bridge)
 
 
 _OWNERS_BYTES = itemgetter(slice(0, 8 - RULE_BITS // 8))
@@ -165,7 +167,7 @@ The getter must be fast, because it may be applied to 100,000 flows.
 """
 
 
-def _values(
+def _drifted_flow_values(
     delta: Delta[FlowKey, FlowValue], gone: FlowTable, come: FlowTable
 ) -> Iterator[tuple[str, Iterable[FlowValue]]]:
     """Yield each kind of drift ('missing', 'altered', 'not declared') with the affected flow values.
@@ -173,32 +175,32 @@ def _values(
     Flows are skipped if a change of the desired state explains their difference.
     """
     changed = {key: wanted for key, (_, wanted) in delta.change.items()}
-    for word, flows in zip(_WORDS, (delta.add, changed, delta.remove), strict=True):
+    for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
         if not gone and not come:
             yield word, flows.values()
         else:
             yield word, (value for key, value in flows.items() if gone.get(key) == come.get(key))
 
 
-def _meters(
+def _find_meter_drift(
     was: DesiredState, now: DesiredState, deltas: Sequence[tuple[str, Delta[int, MeterValue]]]
-) -> Iterator[_Found]:
+) -> Iterator[_Difference]:
     for bridge, delta in deltas:
         if bridge not in now.ovs.bridges:
             continue
         before, after = was.meters.get(bridge, {}), now.meters.get(bridge, {})
-        for problem, meter_id, _ in _of(delta):
+        for problem, meter_id, _ in _classify_differences(delta):
             if before.get(meter_id) == after.get(meter_id):
                 owner = now.meter_owners.get((bridge, meter_id), now.ovs.bridges[bridge].owner)
-                yield _Found(owner, _METER[problem].format(meter=meter_id, bridge=bridge), bridge)
+                yield _Difference(owner, _METER[problem].format(meter=meter_id, bridge=bridge), bridge)
 
 
-def _of(delta: Delta[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
+def _classify_differences(delta: Delta[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
     """Yield (kind of drift, key, value) for each difference in `delta`.
 
     The value is the observed value for an undeclared entry, and the desired value otherwise.
     """
-    missing, altered, undeclared = _WORDS
+    missing, altered, undeclared = _DRIFT_KINDS
     yield from ((missing, key, value) for key, value in delta.add.items())
     yield from ((altered, key, wanted) for key, (_, wanted) in delta.change.items())
     yield from ((undeclared, key, value) for key, value in delta.remove.items())

@@ -24,14 +24,14 @@ from vswitchctl.model.topology import device_name
 from vswitchctl.pipeline.cookies import resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.decode_actions import actions_text
-from vswitchctl.pipeline.kinds import HEAD, Kinds, by_action, unmetered
+from vswitchctl.pipeline.kinds import HEAD, Kinds, remove_meter, split_by_action
 from vswitchctl.pipeline.kinds import Kind as FlowKind
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import PLAN_CACHE_TIMEOUT
 from vswitchctl.reconcile.protocol import Ovs
 from vswitchctl.time_scale import scaled
 
-APPLY_SECONDS = scaled(10.0)
+BRIDGE_CREATION_TIMEOUT = scaled(10.0)
 """ovs-vswitchd has this many seconds to create a bridge, which normally takes milliseconds."""
 
 
@@ -58,7 +58,7 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
     if refused:
         raise Unreachable(f"cannot create the temporary test bridge '{name}': {refused[0].message}")
     try:
-        if not ovs.wait_applied(APPLY_SECONDS):
+        if not ovs.wait_applied(BRIDGE_CREATION_TIMEOUT):
             raise Unreachable(
                 "ovs-vswitchd did not create the temporary test bridge in time",
                 "check that ovs-vswitchd is running: vswitchctl doctor",
@@ -82,9 +82,9 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
             )
 
 
-FEW = 3
+MAX_LISTED_ENTITIES = 3
 
-Rehearse = Callable[[FlowTable], Mapping[FlowKey, str]]
+FlowTester = Callable[[FlowTable], Mapping[FlowKey, str]]
 """A function of this type tests flows on a switch, and returns the error for each rejected flow."""
 
 
@@ -137,7 +137,9 @@ class Refused(NamedTuple):
         return f"uninstall the package that provides app '{self.app}'"
 
 
-def refuse_flows(loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
+def check_flows_supported(
+    loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs: ObservedOvs
+) -> None:
     """Raise Conflict if a switch on this host would reject new flows of the topology `candidate`.
 
     `desired` is the host's desired state, including `candidate`. The caller must pause the loop first.
@@ -146,7 +148,7 @@ def refuse_flows(loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs
     the topology already has are not tested, so that the user can fix a topology step by step.
     """
     last_flows = loop.snapshot().last_pass.desired.flows
-    with suppress(RetryableError), closing(Rehearsal(loop, candidate, desired, ovs)) as rehearsal:
+    with suppress(RetryableError), closing(FlowDryRun(loop, candidate, desired, ovs)) as rehearsal:
         for bridge, spec, target in _bridges(candidate, desired):
             existing = ovs.owned.bridges.get(bridge)
             stays = existing is not None and existing.datapath_type == spec.datapath_type
@@ -154,12 +156,18 @@ def refuse_flows(loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs
                 if not stays:
                     new_flows = target.whole
                 elif bridge in last_flows:
-                    new_flows = _new(*target.changed_since(last_flows[bridge]))
+                    new_flows = _new_or_changed_flows(*target.changed_since(last_flows[bridge]))
                 else:
-                    new_flows = _new(loop.flows(bridge).owned, target)
+                    new_flows = _new_or_changed_flows(loop.flows(bridge).owned, target)
                 for group in rehearsal.refused(NewFlows(bridge, spec, stays, new_flows, target)):
-                    named = ", ".join(f"{name} ({at})" if at else name for name, at in group.entities[:FEW])
-                    more = f" and {len(group.entities) - FEW} more" if len(group.entities) > FEW else ""
+                    named = ", ".join(
+                        f"{name} ({at})" if at else name for name, at in group.entities[:MAX_LISTED_ENTITIES]
+                    )
+                    more = (
+                        f" and {len(group.entities) - MAX_LISTED_ENTITIES} more"
+                        if len(group.entities) > MAX_LISTED_ENTITIES
+                        else ""
+                    )
                     raise Conflict(f"{named}{more}: {group.found}", group.remedy)
 
 
@@ -171,8 +179,8 @@ def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
     desired, ovs = loop.snapshot().last_pass.desired, loop.ovs.read()
     for bridge, spec, target in _bridges(stored, desired):
         if bridge in ovs.owned.bridges and not loop.preview.is_in_sync(bridge):
-            missing = _new(loop.flows(bridge).owned, target)
-            with closing(Rehearsal(loop, stored, desired, ovs)) as rehearsal:
+            missing = _new_or_changed_flows(loop.flows(bridge).owned, target)
+            with closing(FlowDryRun(loop, stored, desired, ovs)) as rehearsal:
                 yield from rehearsal.refused(NewFlows(bridge, spec, True, missing, target))
 
 
@@ -183,11 +191,11 @@ def _bridges(stored: Stored, desired: DesiredState) -> Iterator[tuple[str, OvsBr
             yield bridge, spec, desired.flows[bridge]
 
 
-def _new(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> FlowTable:
+def _new_or_changed_flows(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey, FlowValue]) -> FlowTable:
     return {key: value for key, value in now.items() if was.get(key) != value}
 
 
-class Rehearsal:
+class FlowDryRun:
     """Tests the flows of several bridges without installing the flows.
 
     If a datapath accepts a kind of flow for one bridge, that kind is not tested again for other bridges.
@@ -205,11 +213,11 @@ class Rehearsal:
         self._kind = Kinds().of
         self._accepted = defaultdict[str, set[FlowKind]](set)
         self._probes: dict[str, str] = {}
-        self._made = ExitStack()
+        self._cleanup = ExitStack()
 
     def close(self) -> None:
         """Delete the temporary test bridges. Raises Unreachable."""
-        self._made.close()
+        self._cleanup.close()
 
     def refused(self, question: NewFlows) -> list[Refused]:
         """Test the new flows of a bridge, and return the rejected flows grouped by reason.
@@ -219,7 +227,7 @@ class Rehearsal:
         kinds = defaultdict[FlowKind, list[FlowKey]](list)
         for key, value in question.flows.items():
             kinds[self._kind(key, value)].append(key)
-        datapath, bridge = question.spec.datapath_type, self._bridge_to_ask(question)
+        datapath, bridge = question.spec.datapath_type, self._choose_test_bridge(question)
         accepted, (probed_at, cached_kinds) = (
             self._accepted[datapath],
             self._loop.preview.probed.get(datapath, (-inf, set())),
@@ -227,14 +235,14 @@ class Rehearsal:
         if bridge is None and monotonic() < probed_at + PLAN_CACHE_TIMEOUT:
             accepted |= cached_kinds & kinds.keys()
         samples = {
-            keys[0]: unmetered(question.flows[keys[0]])
+            keys[0]: remove_meter(question.flows[keys[0]])
             for kind, keys in kinds.items()
             if kind not in accepted
         }
         if not samples:
             return []
         by_reason = defaultdict[tuple[str, str, str, str], list[tuple[str, str | None]]](list)
-        rehearse = self._ask(question, bridge)
+        rehearse = self._create_tester(question, bridge)
         refusals = rehearse(samples)
         for key, message in refusals.items():
             flows = [
@@ -243,12 +251,12 @@ class Rehearsal:
             ]
             code = next(iter(re.findall(r"OFP[A-Z]+_[A-Z_]+", message)[-1:]), message)
             reason = (
-                _culprit(Flow(key, samples[key]), rehearse),
-                _app(question, key),
+                _find_unsupported_part(Flow(key, samples[key]), rehearse),
+                _find_app(question, key),
                 describe(flows[0]).table_name,
             )
             by_reason[*reason, code] += [
-                _entity(self._stored, flow, self._desired, question.bridge) for flow in flows
+                _find_entity(self._stored, flow, self._desired, question.bridge) for flow in flows
             ]
         accepted |= kinds.keys() - {self._kind(key, question.flows[key]) for key in refusals}
         if bridge is None:
@@ -256,7 +264,7 @@ class Rehearsal:
         place = question.bridge, datapath
         return [Refused(*place, tuple(dict.fromkeys(names)), *reason) for reason, names in by_reason.items()]
 
-    def _bridge_to_ask(self, question: NewFlows) -> str | None:
+    def _choose_test_bridge(self, question: NewFlows) -> str | None:
         """Choose a connected bridge on which to test the flows, or return None if there is none.
 
         The target bridge is preferred. Any other vswitchctl bridge on the same datapath can replace it.
@@ -268,24 +276,24 @@ class Rehearsal:
         candidates = (question.bridge, *same_datapath) if question.there else same_datapath
         return next((name for name in candidates if self._loop.openflow.connected(name)), None)
 
-    def _ask(self, question: NewFlows, bridge: str | None) -> Rehearse:
+    def _create_tester(self, question: NewFlows, bridge: str | None) -> FlowTester:
         """Return a function that tests flows on `bridge`, or on a temporary bridge if that is None."""
         datapath, openflow = question.spec.datapath_type, self._loop.openflow
         if bridge is not None:
             return lambda flows: {error.key: error.message for error in openflow.rehearse(bridge, flows)}
         if datapath not in self._probes:
             temporary_bridge = probe_bridge(self._loop.ovs, datapath, question.spec.owner.topology)
-            self._probes[datapath] = self._made.enter_context(temporary_bridge)
+            self._probes[datapath] = self._cleanup.enter_context(temporary_bridge)
         probe = self._probes[datapath]
         return lambda flows: {error.key: error.message for error in openflow.rehearse_apart(probe, flows)}
 
 
-def _culprit(flow: Flow, rehearse: Rehearse) -> str:
+def _find_unsupported_part(flow: Flow, rehearse: FlowTester) -> str:
     """Describe the part of a rejected flow that the switch does not support.
 
     Each action is tested separately, and then the match is tested without actions.
     """
-    for action, alone in by_action(flow.value):
+    for action, alone in split_by_action(flow.value):
         if rehearse({flow.key: alone}):
             return f"action '{actions_text(action)}'"
     described = describe(flow)
@@ -293,13 +301,13 @@ def _culprit(flow: Flow, rehearse: Rehearse) -> str:
     return f"match '{described.match_text}'" if only_match else f"actions '{described.actions_text}'"
 
 
-def _app(question: NewFlows, key: FlowKey) -> str:
+def _find_app(question: NewFlows, key: FlowKey) -> str:
     return next(
         name for name, parts in question.target.apps.items() if any(key in flows for flows in parts.values())
     )
 
 
-def _entity(stored: Stored, flow: Flow, desired: DesiredState, bridge: str) -> tuple[str, str | None]:
+def _find_entity(stored: Stored, flow: Flow, desired: DesiredState, bridge: str) -> tuple[str, str | None]:
     """Return the topology entity that owns a flow, and the entity's line in the topology file.
 
     A flow without a known owner is attributed to its bridge.

@@ -23,16 +23,16 @@ from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
-from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
+from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
 from vswitchctl.time_scale import scaled
 
-NEW_SECONDS = scaled(1.0)
+NEW_BRIDGE_TIMEOUT = scaled(1.0)
 """The early installation of flows waits this many seconds for ovs-vswitchd to create new bridges.
 
 Creating a bridge normally takes milliseconds. `FlowPass.correct` later waits longer for a slow bridge.
 """
 
-AT_ONCE = 8
+MAX_PARALLEL_BRIDGES = 8
 """A reconcile pass updates the flows of at most this many bridges in parallel."""
 
 
@@ -61,10 +61,10 @@ class FlowPass:
         self._handover = Handover(zones)
         self._desired = DesiredState()
         self._existing: frozenset[str] = frozenset()
-        self._there: list[str] = []
+        self._bridges: list[str] = []
         self._flushing = Lock()
-        self._unanswered: set[str] = set()
-        self._former: dict[str, tuple[PartedTable, ObservedFlows]] = {}
+        self._unreachable_bridges: set[str] = set()
+        self._previous_flows: dict[str, tuple[PartedTable, ObservedFlows]] = {}
         """This mapping stores each bridge's previous desired flows and the observed flows that matched them.
 
         An entry is dropped if an update of the bridge fails. An entry is valid only for that same
@@ -77,10 +77,10 @@ class FlowPass:
         Failures are ignored here, because `correct` later retries the flows and reports the errors.
         """
         self._plan(desired, {*existing, *new})
-        self._reach(NEW_SECONDS)
-        self._correct([bridge for bridge in self._answering() if bridge in new])
+        self._connect_bridges(NEW_BRIDGE_TIMEOUT)
+        self._correct([bridge for bridge in self._reachable_bridges() if bridge in new])
         self._handover = Handover(self._zones)
-        self._unanswered.clear()
+        self._unreachable_bridges.clear()
         self.failures.clear()
 
     def correct_ahead(
@@ -93,29 +93,29 @@ class FlowPass:
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
             try:
-                self._meter(bridge)
-                self._flow(bridge)
+                self._update_meters(bridge)
+                self._update_flows(bridge)
             except RetryableError:  # The method `correct` later retries this bridge and reports the error.
-                self._former.pop(bridge, None)
+                self._previous_flows.pop(bridge, None)
 
     def correct(self, desired: DesiredState, bridges: Collection[str]) -> None:
         """Update the meters and flows of all desired bridges. `bridges` names the bridges that exist."""
         self._plan(desired, bridges)
-        self._reach(SESSION_TIMEOUT)
-        self._correct(self._answering())
-        for bridge in self._answering():
-            self._on(bridge, self._unmeter)
+        self._connect_bridges(SESSION_TIMEOUT)
+        self._correct(self._reachable_bridges())
+        for bridge in self._reachable_bridges():
+            self._run_step(bridge, self._delete_unused_meters)
 
-    def _reach(self, timeout: float) -> None:
+    def _connect_bridges(self, timeout: float) -> None:
         """Wait for OpenFlow sessions with all bridges, and learn which conntrack zones they use."""
-        bridges = [*self._there, *self._held_without_flows()]
+        bridges = [*self._bridges, *self._held_without_flows()]
         self._openflow.connect(bridges)
         self.replica.keep(bridges)
         for bridge, error in self._openflow.reach_all(bridges, timeout).items():
-            self._is_silent(bridge, error)
+            self._mark_unreachable(bridge, error)
         for bridge in bridges:
-            if bridge not in self._unanswered:
-                self._on(bridge, self._look)
+            if bridge not in self._unreachable_bridges:
+                self._run_step(bridge, self._look)
 
     def _held(self) -> list[str]:
         """Return the bridges of topologies that do not compile."""
@@ -136,7 +136,7 @@ class FlowPass:
         """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
             # A bridge that does not reply already blocks the reuse of zones (see `_old_users`).
-            if held in self._unanswered:
+            if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
             for bridge, uses in list(self._handover.waiting.items()):
@@ -152,7 +152,7 @@ class FlowPass:
     def _plan(self, desired: DesiredState, existing: Collection[str]) -> None:
         self._desired = desired
         self._existing = frozenset(existing)
-        self._there = sorted(name for name in desired.flows if name in self._existing)
+        self._bridges = sorted(name for name in desired.flows if name in self._existing)
 
     def _correct(self, bridges: Collection[str]) -> None:
         """Update the meters of the bridges, and then update their flows in parallel.
@@ -160,44 +160,44 @@ class FlowPass:
         Parallel updates overlap the time that each bridge spends waiting for the same ovs-vswitchd.
         """
         for bridge in bridges:
-            self._on(bridge, self._meter)
-        bridges = [name for name in bridges if name not in self._unanswered]
+            self._run_step(bridge, self._update_meters)
+        bridges = [name for name in bridges if name not in self._unreachable_bridges]
         changed = [name for name in bridges if self.replica.settled(name) is not self._desired.flows[name]]
         if len(changed) < 2:
             for bridge in changed:
-                self._on(bridge, self._flow)
+                self._run_step(bridge, self._update_flows)
             return
-        with ThreadPoolExecutor(min(len(changed), AT_ONCE), "flows") as threads:
-            for _ in threads.map(lambda bridge: self._on(bridge, self._flow), changed):
+        with ThreadPoolExecutor(min(len(changed), MAX_PARALLEL_BRIDGES), "flows") as threads:
+            for _ in threads.map(lambda bridge: self._run_step(bridge, self._update_flows), changed):
                 continue  # Iterating over the results re-raises any exception from the worker threads.
 
-    def _on(self, bridge: str, do: Callable[[str], None]) -> None:
+    def _run_step(self, bridge: str, do: Callable[[str], None]) -> None:
         self._on_step(f"waiting for bridge '{bridge}'")
         try:
             do(bridge)
         except RetryableError as error:
-            self._is_silent(bridge, error)
+            self._mark_unreachable(bridge, error)
 
-    def _is_silent(self, bridge: str, error: RetryableError) -> None:
-        self._unanswered.add(bridge)
+    def _mark_unreachable(self, bridge: str, error: RetryableError) -> None:
+        self._unreachable_bridges.add(bridge)
         self._bridge_failed(bridge, str(error))
 
     def _look(self, bridge: str) -> None:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
-    def _flow(self, bridge: str) -> None:
+    def _update_flows(self, bridge: str) -> None:
         observed, target = self.replica.flows(bridge), self._desired.flows[bridge]
         settled = self.replica.settled(bridge)
         if settled is target:
             return
         if settled is not None:
-            self._former[bridge] = settled, observed
+            self._previous_flows[bridge] = settled, observed
             # Mark the bridge as out of sync until its flows are verified, because the pass may fail or be
             # interrupted.
             self.replica.unsettle(bridge)
-        before, read = self._former.get(bridge, (None, None))
+        before, read = self._previous_flows.get(bridge, (None, None))
         if before is not None and read is observed:
-            if self._flow_parts(bridge, target, before, observed):
+            if self._update_changed_flows(bridge, target, before, observed):
                 self.replica.settle(bridge, target)
                 return
             # Fetch the cached flows again. A large update reloads the whole cache, so the incremental check
@@ -205,14 +205,14 @@ class FlowPass:
             observed = self.replica.flows(bridge)
         whole = target.whole
         if observed.owned != whole:
-            is_open = self._open_new(bridge, self._zones.given(whole, observed.owned))
+            is_open = self._prepare_unused_zones(bridge, self._zones.given(whole, observed.owned))
             desired = whole if is_open else self._handover.closed(bridge, whole, observed.owned)
             self._make(bridge, desired, observed.owned, observed.foreign, whole=True)
             if desired is not whole or self.replica.flows(bridge).owned != desired:
                 return
         self.replica.settle_whole(bridge, target)
 
-    def _flow_parts(
+    def _update_changed_flows(
         self, bridge: str, target: PartedTable, before: PartedTable, observed: ObservedFlows
     ) -> bool:
         """Update only the flows that differ between `target` and the installed table `before`.
@@ -223,7 +223,7 @@ class FlowPass:
         conflicts = (
             key for key in new if key not in old and (key in observed.owned or key in observed.foreign)
         )
-        if any(conflicts) or not self._open_new(bridge, self._zones.given(new, old)):
+        if any(conflicts) or not self._prepare_unused_zones(bridge, self._zones.given(new, old)):
             return False
         self._make(bridge, new, old, {})
         installed = self.replica.flows(bridge)
@@ -285,7 +285,7 @@ class FlowPass:
                 bridge, "the flows on the bridge differ from the flows that the daemon has just installed"
             )
 
-    def _meter(self, bridge: str) -> None:
+    def _update_meters(self, bridge: str) -> None:
         """Add and update the meters of a bridge. A meter must exist before a flow refers to it."""
         observed = self.replica.meters(bridge)
         delta = diff(supported_meters(self._desired.meters.get(bridge, {}), observed.most), observed.owned)
@@ -309,7 +309,7 @@ class FlowPass:
             for failure in self._openflow.apply(bridge, flows, [], progress):
                 self._flow_failed(bridge, failure.key, flows, failure.message)
 
-    def _unmeter(self, bridge: str) -> None:
+    def _delete_unused_meters(self, bridge: str) -> None:
         """Delete the unwanted meters of a bridge, after the flows have stopped referring to them."""
         desired, observed = self._desired.meters.get(bridge, {}), self.replica.meters(bridge).owned
         unused = observed.keys() - desired.keys()
@@ -340,7 +340,7 @@ class FlowPass:
                 ),
             )
 
-    def _open_new(self, bridge: str, given: Collection[ZoneUse]) -> bool:
+    def _prepare_unused_zones(self, bridge: str, given: Collection[ZoneUse]) -> bool:
         """Flush previously unused conntrack zones, and return whether `bridge` may use the zones now.
 
         Returns False if a zone belonged to another interface. Also returns False until the flows of every
@@ -364,13 +364,13 @@ class FlowPass:
         `bridges` names the bridges that will use the zones. Raises Unreachable or ApplyError.
         """
         specs = self._desired.ovs.bridges
-        datapaths = {name: specs[name].datapath_type for name in self._answering()}
+        datapaths = {name: specs[name].datapath_type for name in self._reachable_bridges()}
         if not {specs[name].datapath_type for name in bridges} <= set(datapaths.values()):
             raise Unreachable(
                 "cannot reuse a conntrack zone yet: the zone must first be flushed through a bridge, "
                 "but no bridge on the zone's datapath replies"
             )
-        for bridge in one_of_each(datapaths):
+        for bridge in pick_bridge_per_datapath(datapaths):
             self._openflow.flush_zones(bridge, sorted(zone for zone, _ in uses))
         self._zones.flushed(uses)
 
@@ -388,7 +388,7 @@ class FlowPass:
         # Skip the zones that have meanwhile been flushed for another bridge, which may already use them.
         uses = self._zones.not_flushed(self._handover.uses())
         try:
-            for bridge in sorted(self._left(ovs) - self._zones.seen):
+            for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
                 self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
             blocker = self._old_users(ovs) if self._zones.had_another(uses) else ""
             if blocker:
@@ -396,27 +396,27 @@ class FlowPass:
             self._flush(uses, waiting)
         except RetryableError as error:
             # A bridge that did not reply already has its own error message.
-            for bridge in (name for name in waiting if name not in self._unanswered):
+            for bridge in (name for name in waiting if name not in self._unreachable_bridges):
                 self._bridge_failed(bridge, str(error))
             return
         for bridge in waiting:
-            self._on(bridge, self._flow)
+            self._run_step(bridge, self._update_flows)
 
-    def _answering(self) -> list[str]:
-        return [bridge for bridge in self._there if bridge not in self._unanswered]
+    def _reachable_bridges(self) -> list[str]:
+        return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]
 
     def _old_users(self, ovs: Ovs) -> str:
         """Describe the bridges that may still send a previous interface's traffic to a conntrack zone.
 
         Returns an empty string if there are no such bridges.
         """
-        bridges = self._left(ovs) | self._unanswered
+        bridges = self._leftover_bridges(ovs) | self._unreachable_bridges
         return ", ".join(
             f"bridge '{name}' may still have flows that use the old conntrack zone"
             for name in sorted(bridges)
         )
 
-    def _left(self, ovs: Ovs) -> set[str]:
+    def _leftover_bridges(self, ovs: Ovs) -> set[str]:
         """Return the bridges that are no longer declared but could not be deleted."""
         return ovs.read().owned.bridges.keys() - self._desired.ovs.bridges.keys()
 
@@ -426,5 +426,5 @@ class FlowPass:
 
     def _bridge_failed(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
         """Record a failure for the entity `owner`, or for the bridge itself if `owner` is None."""
-        self._former.pop(bridge, None)
+        self._previous_flows.pop(bridge, None)
         self.failures[owner or self._desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {reason}"

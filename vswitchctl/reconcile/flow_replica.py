@@ -18,7 +18,7 @@ FEW_COOKIES = 64
 Reading a whole bridge costs about as much as reading 100 cookies separately.
 """
 
-READERS = 4
+MAX_PREFETCH_THREADS = 4
 """At startup, the daemon reads the flows of this many bridges in parallel.
 
 More threads would not help, because ovs-vswitchd handles the requests sequentially.
@@ -38,8 +38,8 @@ class FlowReplica:
         self._flows: dict[str, ObservedFlows] = {}
         self._meters: dict[str, ObservedMeters] = {}
         self._settled: dict[str, PartedTable] = {}
-        self._ahead: dict[str, Future[ObservedFlows]] = {}
-        self._looked_ahead = False
+        self._prefetches: dict[str, Future[ObservedFlows]] = {}
+        self._has_prefetched = False
 
     def changed(self, bridge: str) -> None:
         """Mark the cached flows of a bridge as outdated, so that the next access reads them again."""
@@ -56,17 +56,17 @@ class FlowReplica:
 
         Only the first call, at daemon startup, has an effect.
         """
-        if self._looked_ahead:
+        if self._has_prefetched:
             return
-        self._looked_ahead = True
+        self._has_prefetched = True
         self._openflow.connect(bridges)
-        reader = ThreadPoolExecutor(READERS, "read-ahead")
-        self._ahead = {bridge: reader.submit(self._read_now, bridge) for bridge in bridges}
+        reader = ThreadPoolExecutor(MAX_PREFETCH_THREADS, "read-ahead")
+        self._prefetches = {bridge: reader.submit(self._read_now, bridge) for bridge in bridges}
         reader.shutdown(wait=False)
 
     def flows(self, bridge: str) -> ObservedFlows:
         """Return the flows of a bridge, reading them if the cache is outdated. Raises Unreachable."""
-        prefetch = self._ahead.pop(bridge, None)
+        prefetch = self._prefetches.pop(bridge, None)
         if prefetch is not None:
             # If the prefetch failed, the code below reads the flows again and raises any error.
             with suppress(RetryableError):
@@ -99,7 +99,7 @@ class FlowReplica:
         whole bridge is read, and all flows that vswitchctl owns are returned.
         """
         observed = self._flows.get(bridge)
-        cookies = None if observed is None else _few(map(cookie, values))
+        cookies = None if observed is None else _collect_cookies(map(cookie, values))
         if observed is None or cookies is None:
             self.forget(bridge)
             return self.flows(bridge).owned
@@ -161,10 +161,10 @@ class FlowReplica:
         for obsolete in (self._flows.keys() | self._meters.keys()) - set(bridges):
             self.forget(obsolete)
             self.forget_meters(obsolete)
-        self._ahead = {bridge: read for bridge, read in self._ahead.items() if bridge in bridges}
+        self._prefetches = {bridge: read for bridge, read in self._prefetches.items() if bridge in bridges}
 
 
-def _few(cookies: Iterable[int]) -> set[int] | None:
+def _collect_cookies(cookies: Iterable[int]) -> set[int] | None:
     """Return the set of distinct cookies, or None if there are more than FEW_COOKIES."""
     distinct = set[int]()
     for flow_cookie in cookies:

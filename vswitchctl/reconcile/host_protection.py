@@ -11,12 +11,12 @@ from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.members import OwnNetwork, is_ours, libvirt_names
+from vswitchctl.model.state.members import ManagedLibvirtNetwork, is_ours, libvirt_names
 from vswitchctl.model.state.resources import DesiredState, Owner, Remark
 from vswitchctl.model.topology import Uplink
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.protocol import Netlink
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)
 
@@ -27,7 +27,7 @@ MAX_NAMED_DEVICES = 5
 
 
 def foreign_devices(
-    networks: Mapping[Owner, OwnNetwork],
+    networks: Mapping[Owner, ManagedLibvirtNetwork],
     domains: ObservedDomains,
     uplinks: Mapping[str, Owner],
     has_all_uplinks: bool,
@@ -74,9 +74,12 @@ class HostProtection:
         self._host = host
         self._netlink = netlink
         self._domains = domains
-        self._own_networks, self._foreign_devices = Latest(own_networks), Latest(foreign_devices)
+        self._own_networks, self._foreign_devices = (
+            Latest(list_desired_libvirt_networks),
+            Latest(foreign_devices),
+        )
         self._same_uplinks = Steady[Mapping[str, Owner]]()
-        self._networks: Mapping[Owner, OwnNetwork] = {}
+        self._networks: Mapping[Owner, ManagedLibvirtNetwork] = {}
         self._uplinks: Mapping[str, Owner] = {}
         self._has_all_uplinks = False
         self._failed: frozenset[DeviceProtection] = frozenset()

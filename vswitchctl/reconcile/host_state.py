@@ -10,8 +10,8 @@ from ipaddress import ip_address, ip_interface
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.compiler.compile import Compiler
-from vswitchctl.compiler.used_uplinks import coming
-from vswitchctl.compiler.vm_nic_facts import moved_taps, unexplained, vm_facts
+from vswitchctl.compiler.used_uplinks import unattached_devices
+from vswitchctl.compiler.vm_nic_facts import find_tap_mismatches, moved_taps, vm_facts
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.netlink.link_state import UplinkDevices
@@ -41,19 +41,19 @@ from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS, TRANSFERRED_ZONES,
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
 
-NOTHING = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
+MISSING_DEVICE = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset())
 """This placeholder represents a device that does not exist."""
 
 UNKNOWN_OWNER = Owner("", "hosts")
 """This placeholder owns a leftover underlay address whose topology is unknown after a restart."""
 
 
-def has_bridges(ovs: ObservedOvs) -> bool:
+def has_underlay_bridges(ovs: ObservedOvs) -> bool:
     return any(carries_tunnels(spec.owner) for spec in ovs.owned.bridges.values())
 
 
 def has_underlays(netlink: ObservedNetlink, ovs: ObservedOvs) -> bool:
-    return has_bridges(ovs) or any(device.given for device in netlink.addressed.values())
+    return has_underlay_bridges(ovs) or any(device.given for device in netlink.addressed.values())
 
 
 def with_underlays(
@@ -72,7 +72,10 @@ def with_underlays(
     for bridge, spec in ovs.owned.bridges.items():
         if carries_tunnels(spec.owner):
             device = devices.get(bridge, "")
-            internal, nic = netlink.addressed.get(bridge, NOTHING), netlink.addressed.get(device, NOTHING)
+            internal, nic = (
+                netlink.addressed.get(bridge, MISSING_DEVICE),
+                netlink.addressed.get(device, MISSING_DEVICE),
+            )
             on_device = (internal.addresses & nic.addresses) | nic.given
             tunnel_routes = routes.get(bridge, frozenset())
             kernel_routes = _kernel_routes(netlink, nic)
@@ -140,7 +143,7 @@ class HostUses:
 
         `uplinks` names the uplink devices of bridges on the kernel datapath. Raises ApplyError.
         """
-        before, devices = self.known, coming(uplinks, ovs)
+        before, devices = self.known, unattached_devices(uplinks, ovs)
         uses = self._read(devices) if devices else {}
         self.known = self._same({name: use for name, use in uses.items() if use != DeviceUse()})
         return self.known is not before
@@ -220,13 +223,13 @@ class HostState:
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
         # This empty mapping is a placeholder for the facts that `compile_ahead` fills in later.
-        self._unread = dict[str, Any]()
+        self._placeholder_facts = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
         self._with_underlays = Latest(with_underlays)
         self.uses = HostUses(netlink.uses)
         self._status_reporters = status_reporters
-        self._odd = (frozenset[str](), frozenset[str]())
+        self._libvirt_mismatches = (frozenset[str](), frozenset[str]())
         self._moved_taps = frozenset[tuple[str, str]]()
         self._expected = "", 0.0
 
@@ -243,7 +246,7 @@ class HostState:
         observed = self.netlink.read()
         if self.tunnel_routes is None or not has_underlays(observed, ovs):
             return observed
-        routes = self._same_routes(self.tunnel_routes.read() if has_bridges(ovs) else {})
+        routes = self._same_routes(self.tunnel_routes.read() if has_underlay_bridges(ovs) else {})
         return self._with_underlays(observed, ovs, routes, self.underlays)
 
     def facts(self, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
@@ -253,15 +256,22 @@ class HostState:
         moved = self._same_moved(frozenset(netlink.owned.host_ports))
         host_facts = bridges, self.host, devices, TRANSFERRED_ZONES.value_in(self.submitted)
         return self._facts(
-            ovs.ofports, datapath, vms, *host_facts, self._unread, self._unread, moved, self._missing_modules
+            ovs.ofports,
+            datapath,
+            vms,
+            *host_facts,
+            self._placeholder_facts,
+            self._placeholder_facts,
+            moved,
+            self._missing_modules,
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
         self._read_moved_vms(libvirt, netlink, ovs)
         domains = libvirt.read()
-        mismatches = unexplained(domains, netlink)
-        if mismatches != self._odd:
-            self._odd = mismatches
+        mismatches = find_tap_mismatches(domains, netlink)
+        if mismatches != self._libvirt_mismatches:
+            self._libvirt_mismatches = mismatches
             libvirt.look_again(mismatches[1])
         return self._vms(domains, netlink, ovs)
 

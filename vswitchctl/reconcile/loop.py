@@ -37,7 +37,7 @@ from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.time_scale import scaled
 
-SETTLE: Final = scaled(5.0)
+TUNNEL_STARTUP_TIMEOUT: Final = scaled(5.0)
 """A new tunnel has this many seconds to come up before it counts as failed.
 
 Until the session is up, BFD sends one packet per second (RFC 5880 section 6.8.3), and each endpoint must see
@@ -61,18 +61,23 @@ class DeadTunnels:
         """
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
         self.next_due = min(
-            (since + SETTLE for since in self._since.values() if since + SETTLE > now), default=None
+            (
+                since + TUNNEL_STARTUP_TIMEOUT
+                for since in self._since.values()
+                if since + TUNNEL_STARTUP_TIMEOUT > now
+            ),
+            default=None,
         )
-        return frozenset(key for key, since in self._since.items() if since + SETTLE <= now)
+        return frozenset(key for key, since in self._since.items() if since + TUNNEL_STARTUP_TIMEOUT <= now)
 
 
 LOG = logging.getLogger(__name__)
 
-REREAD = 2.0
+RETRY_INTERVAL = 2.0
 """The loop retries after this many seconds if a database or Open vSwitch does not reply."""
 
 
-def _rules(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
+def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
     """Return the ACL rules of a topology, keyed by flow cookie.
 
     `other` is another version of the topology. ACLs that both versions share unchanged are omitted.
@@ -299,7 +304,7 @@ class Loop:
             due = min((deadline for deadline in deadlines if deadline is not None), default=None)
             # If the last pass could not read the host's state, all other retries wait for the next attempt.
             if self._pass.stale:
-                due = time.monotonic() + REREAD
+                due = time.monotonic() + RETRY_INTERVAL
             timeout = None if due is None else max(0.0, due - time.monotonic())
             self._wake.wait_for(lambda: self._dirty or self._stopping, timeout)
             self._dirty = False
@@ -341,7 +346,7 @@ class Loop:
                 self.state.release_uplinks()
             raise
         intent = {name: stored for name, stored in full_intent.items() if stored.concerns(self.host)}
-        for name in self._edited(intent):
+        for name in self._edited_topologies(intent):
             self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
         if self.remote is not None:
             self.remote.follow(full_intent)
@@ -351,7 +356,7 @@ class Loop:
         flows.correct(devices.desired, devices.ovs.owned.bridges)
         devices.remove()
         flows.open_zones(self.ovs)
-        self._know(intent)
+        self._record_intent(intent)
         self._outcomes = devices.outcomes(self._outcomes)
         if devices.overtaken:
             self.mark()
@@ -376,7 +381,7 @@ class Loop:
         self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
         return done, flows.pass_changes
 
-    def _edited(self, intent: Intent) -> set[str]:
+    def _edited_topologies(self, intent: Intent) -> set[str]:
         """Return the names of the topologies that were added, deleted or updated since the last pass."""
         before, now = (
             {name: stored.generation for name, stored in topologies.items()}
@@ -384,11 +389,11 @@ class Loop:
         )
         return {name for name, _ in before.items() ^ now.items()}
 
-    def _know(self, intent: Intent) -> None:
+    def _record_intent(self, intent: Intent) -> None:
         """Remember the applied topologies, and reset the hit counts of changed or deleted ACL rules."""
-        for name in self._edited(intent) & self._known.keys():
-            new_rules = _rules(intent[name], self._known[name]) if name in intent else {}
-            old_rules = _rules(self._known[name], intent.get(name))
+        for name in self._edited_topologies(intent) & self._known.keys():
+            new_rules = _rules_by_cookie(intent[name], self._known[name]) if name in intent else {}
+            old_rules = _rules_by_cookie(self._known[name], intent.get(name))
             self.openflow.forget_counts(
                 cookie for cookie, rule in old_rules.items() if new_rules.get(cookie) != rule
             )
@@ -398,7 +403,7 @@ class Loop:
         # host has already applied its current generation.
         for name in unseen:
             if name not in applied or applied[name][0] != intent[name].generation:
-                self.openflow.forget_counts(_rules(intent[name]))
+                self.openflow.forget_counts(_rules_by_cookie(intent[name]))
         self._known = intent
 
     def _publish(self, done: Pass) -> None:

@@ -68,8 +68,10 @@ def outcomes(
     for name, stored in intent.items():
         own_remarks = {owner: remark for owner, remark in remarks.items() if owner.topology == name}
         failed = {owner: remark.reason for owner, remark in own_remarks.items() if remark.status == "failed"}
-        failed |= _of(name, failures)
-        waiting = {owner: text for owner, text in _of(name, pending).items() if owner not in failed}
+        failed |= _filter_by_topology(name, failures)
+        waiting = {
+            owner: text for owner, text in _filter_by_topology(name, pending).items() if owner not in failed
+        }
         verified = not failed and not waiting
         results[name] = Outcome(
             stored.generation, verified, failed, waiting, remarks=own_remarks, members=stored.members
@@ -77,12 +79,12 @@ def outcomes(
     gone = {name for name, outcome in last.items() if not (outcome.gone and outcome.verified)}
     gone |= {owner.topology for owner in failures}
     for name in sorted(gone - intent.keys()):
-        leftovers = _of(name, failures)
+        leftovers = _filter_by_topology(name, failures)
         results[name] = Outcome(0, verified=not leftovers, failures=leftovers, pending={}, gone=True)
     return results
 
 
-def _of(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:
+def _filter_by_topology(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:
     return {owner: text for owner, text in reasons.items() if owner.topology == topology}
 
 

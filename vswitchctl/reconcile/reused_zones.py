@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 
 from vswitchctl.model.flow import FlowTable
 from vswitchctl.model.state.resources import OvsBridgeSpec
-from vswitchctl.pipeline.zones import ZoneUse, into_zones, without_zones, zone_uses
+from vswitchctl.pipeline.zones import ZoneUse, block_zones, select_zone_flows, zone_uses
 
 
 @dataclass(slots=True)
@@ -46,7 +46,7 @@ class Zones:
         """Return the (zone, interface) pairs that the desired flows newly assign."""
         if desired == observed:
             return set()
-        entering = into_zones(desired).items()
+        entering = select_zone_flows(desired).items()
         return self.not_flushed(zone_uses({key: to for key, to in entering if observed.get(key) != to}))
 
     def not_flushed(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
@@ -78,13 +78,13 @@ class Handover:
         if not reassigned:
             return desired
         self.waiting[bridge] = reassigned
-        return without_zones(desired, {zone for zone, _ in reassigned})
+        return block_zones(desired, {zone for zone, _ in reassigned})
 
     def uses(self) -> set[ZoneUse]:
         return {use for reassigned in self.waiting.values() for use in reassigned}
 
 
-def one_of_each(datapaths: Mapping[str, str]) -> list[str]:
+def pick_bridge_per_datapath(datapaths: Mapping[str, str]) -> list[str]:
     """Choose one bridge for each datapath type, because each type has its own conntrack table.
 
     `datapaths` maps each bridge to its datapath type.
@@ -92,7 +92,7 @@ def one_of_each(datapaths: Mapping[str, str]) -> list[str]:
     return sorted({kind: bridge for bridge, kind in sorted(datapaths.items(), reverse=True)}.values())
 
 
-def bridge_of_each(bridges: Mapping[str, OvsBridgeSpec]) -> dict[str, str]:
+def bridge_by_datapath(bridges: Mapping[str, OvsBridgeSpec]) -> dict[str, str]:
     """Return a mapping from each datapath type to one local bridge of that type."""
     types = {bridge: spec.datapath_type for bridge, spec in bridges.items() if not spec.far}
-    return {types[bridge]: bridge for bridge in one_of_each(types)}
+    return {types[bridge]: bridge for bridge in pick_bridge_per_datapath(types)}

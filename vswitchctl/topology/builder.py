@@ -12,11 +12,11 @@ from typing import Any, Self
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, mark, shown
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.validate import assemble
 
 
-def _caller() -> Place:
+def _locate_caller() -> Place:
     """Return the file and line of the nearest caller outside this module."""
     frame = sys._getframe(1)
     while frame.f_back is not None and frame.f_code.co_filename == __file__:
@@ -35,7 +35,7 @@ class TopologyBuilder:
     """
 
     def __init__(self, name: str, *, description: str = "") -> None:
-        self._place = _caller()
+        self._place = _locate_caller()
         self._source = Source(self._place)
         self._data = MarkedDict(self._place)
         self._data.put("name", name, self._place)
@@ -45,39 +45,39 @@ class TopologyBuilder:
     def host(self, name: str, *, routes: Mapping[str, str] | None = None, **keys: Any) -> Self:
         """Add a host. `routes` maps each destination subnet to its next hop."""
         hops = [{"to": to, "via": via} for to, via in (routes or {}).items()]
-        return self._named("hosts", name, {**keys, "routes": hops})
+        return self._add_to_section("hosts", name, {**keys, "routes": hops})
 
     def tenant(self, name: str, **keys: Any) -> Self:
-        return self._named("tenants", name, keys)
+        return self._add_to_section("tenants", name, keys)
 
     def network(self, name: str, **keys: Any) -> Self:
-        return self._named("networks", name, keys)
+        return self._add_to_section("networks", name, keys)
 
     def bridge(self, name: str, **keys: Any) -> Self:
         """An Open vSwitch bridge."""
-        return self._named("nodes", name, keys, "bridge")
+        return self._add_to_section("nodes", name, keys, "bridge")
 
     def overlay(self, name: str, **keys: Any) -> Self:
         """Add an overlay, which connects all of its linked bridges with a full mesh of tunnels."""
-        return self._named("nodes", name, keys, "overlay")
+        return self._add_to_section("nodes", name, keys, "overlay")
 
     def linux_bridge(self, name: str, **keys: Any) -> Self:
-        return self._named("nodes", name, keys, "linux-bridge")
+        return self._add_to_section("nodes", name, keys, "linux-bridge")
 
     def namespace(self, name: str, **keys: Any) -> Self:
-        return self._named("nodes", name, keys, "namespace")
+        return self._add_to_section("nodes", name, keys, "namespace")
 
     def tun(self, name: str, **keys: Any) -> Self:
         """Add a namespace that forwards packets between a TUN device and the namespace's interfaces."""
-        return self._named("nodes", name, keys, "tun")
+        return self._add_to_section("nodes", name, keys, "tun")
 
     def vm(self, name: str, **keys: Any) -> Self:
         """Add a VM. The name of each interface of a VM is the interface's MAC address."""
-        return self._named("nodes", name, keys, "vm")
+        return self._add_to_section("nodes", name, keys, "vm")
 
     def uplink(self, name: str, **keys: Any) -> Self:
         """Add an uplink, which is a network device of the host or a bond of several devices."""
-        return self._named("nodes", name, keys, "uplink")
+        return self._add_to_section("nodes", name, keys, "uplink")
 
     def lan(self, name: str, **keys: Any) -> Self:
         """Add a physical LAN.
@@ -85,13 +85,13 @@ class TopologyBuilder:
         A link between the LAN and a bridge creates an uplink on that bridge. The key `interface` names the
         network device of the uplink.
         """
-        return self._named("nodes", name, keys, "lan")
+        return self._add_to_section("nodes", name, keys, "lan")
 
     def interface(self, node: str, name: str, **keys: Any) -> Self:
         """Add an interface to a namespace or VM that has already been added."""
         namespace = self._namespace(node, f"interface '{name}'", ("namespace", "vm"))
         if namespace is not None:
-            interfaces = self._child(namespace, "interfaces", MarkedDict)
+            interfaces = self._ensure_child(namespace, "interfaces", MarkedDict)
             self._add(interfaces, name, keys, ("nodes", node, "interfaces", name))
         return self
 
@@ -99,12 +99,12 @@ class TopologyBuilder:
         """Add a route to an existing namespace. `to` is a subnet in CIDR notation, or 'default'."""
         namespace = self._namespace(node, f"the route to '{to}'")
         if namespace is not None:
-            self._append(self._child(namespace, "routes", MarkedList), {"to": to, **keys})
+            self._append(self._ensure_child(namespace, "routes", MarkedList), {"to": to, **keys})
         return self
 
     def link(self, a: str, b: str, **keys: Any) -> Self:
         """Add a link between `a` and `b`, which both have the form 'node' or 'node:interface'."""
-        return self._append(self._child(self._data, "links", MarkedList), {"ends": [a, b], **keys})
+        return self._append(self._ensure_child(self._data, "links", MarkedList), {"ends": [a, b], **keys})
 
     def qos(self, name: str, **keys: Any) -> Self:
         """Add a QoS profile, which is a named set of rate limits.
@@ -112,15 +112,15 @@ class TopologyBuilder:
         A limit can be a mapping with the key 'in' for traffic that the interface receives, the key 'out' for
         traffic that the interface sends, or both keys.
         """
-        return self._named("qos", name, keys)
+        return self._add_to_section("qos", name, keys)
 
     def group(self, name: str, **keys: Any) -> Self:
         """Add a named group for use in ACL rules. A group contains addresses or one tenant's endpoints."""
-        return self._named("groups", name, keys)
+        return self._add_to_section("groups", name, keys)
 
     def router(self, name: str, **keys: Any) -> Self:
         """Add a router, which forwards packets between networks."""
-        return self._named("routers", name, keys)
+        return self._add_to_section("routers", name, keys)
 
     def rule(self, acl: str, **keys: Any) -> Self:
         """Add a rule to an ACL.
@@ -129,17 +129,17 @@ class TopologyBuilder:
         because `from` is a Python keyword.
         """
         rule_keys = {key.rstrip("_"): value for key, value in keys.items()}
-        acls = self._child(self._data, "acls", MarkedDict)
-        return self._append(self._child(acls, acl, MarkedList), rule_keys)
+        acls = self._ensure_child(self._data, "acls", MarkedDict)
+        return self._append(self._ensure_child(acls, acl, MarkedList), rule_keys)
 
     def expect(self, *groups: Iterable[str]) -> Self:
         """Declare the expected reachability as groups of endpoints.
 
         The endpoints of a group should reach each other, and should not reach any endpoint outside the group.
         """
-        expect = self._child(self._data, "expect", MarkedDict)
-        reachable = self._child(expect, "reachable", MarkedList)
-        place = _caller()
+        expect = self._ensure_child(self._data, "expect", MarkedDict)
+        reachable = self._ensure_child(expect, "reachable", MarkedList)
+        place = _locate_caller()
         for group in groups:
             reachable.put(mark(group if isinstance(group, str) else list(group), place), place)
         return self
@@ -160,41 +160,42 @@ class TopologyBuilder:
         """
         return self.document().require()
 
-    def _named(self, section: str, name: str, keys: Mapping[str, Any], kind: str = "") -> Self:
-        entries = self._child(self._data, section, MarkedDict)
+    def _add_to_section(self, section: str, name: str, keys: Mapping[str, Any], kind: str = "") -> Self:
+        entries = self._ensure_child(self._data, section, MarkedDict)
         self._add(entries, name, {"kind": kind, **keys}, (section, name))
         return self
 
     def _add(self, container: MarkedDict, name: str, keys: Mapping[str, Any], path: Path) -> None:
-        place = _caller()
+        place = _locate_caller()
         if name in container:
             message = f"the name {shown(name)} is declared twice, first at {container.places[name]}"
             self._error(place, path, message, "remove or rename one of the two declarations")
         else:
-            container.put(name, _given(keys, place), place)
+            container.put(name, _mark_nonempty_keys(keys, place), place)
 
     def _append(self, container: MarkedList, keys: Mapping[str, Any]) -> Self:
-        place = _caller()
-        container.put(_given(keys, place), place)
+        place = _locate_caller()
+        container.put(_mark_nonempty_keys(keys, place), place)
         return self
 
-    def _child(self, parent: MarkedDict, key: str, kind: type[Any]) -> Any:
+    def _ensure_child(self, parent: MarkedDict, key: str, kind: type[Any]) -> Any:
         if key not in parent:
-            place = _caller()
+            place = _locate_caller()
             parent.put(key, kind(place), place)
         return parent[key]
 
     def _namespace(self, node: str, what: str, kinds: tuple[str, ...] = ("namespace",)) -> MarkedDict | None:
-        nodes: MarkedDict = self._child(self._data, "nodes", MarkedDict)
+        nodes: MarkedDict = self._ensure_child(self._data, "nodes", MarkedDict)
         entry = nodes.get(node)
         if isinstance(entry, MarkedDict) and entry.get("kind") in kinds:
             return entry
         namespaces = [name for name, candidate in nodes.items() if candidate.get("kind") in kinds]
         remedy = (
-            one_of(node, namespaces, "the namespaces are") or "declare the node first by calling namespace()"
+            suggest_name(node, namespaces, "the namespaces are")
+            or "declare the node first by calling namespace()"
         )
         self._error(
-            _caller(),
+            _locate_caller(),
             ("nodes", node),
             f"{what} belongs to node {shown(node)}, which is not a declared namespace",
             remedy,
@@ -206,23 +207,23 @@ class TopologyBuilder:
         errors.error(place.line, path, message, remedy)
 
 
-def _plain(value: Any) -> Any:
+def _to_plain_data(value: Any) -> Any:
     """Convert mappings to dicts and other collections to lists, recursively."""
     if isinstance(value, Mapping):
-        return {key: _plain(item) for key, item in value.items()}
+        return {key: _to_plain_data(item) for key, item in value.items()}
     if isinstance(value, Iterable) and not isinstance(value, str):
-        return [_plain(item) for item in value]
+        return [_to_plain_data(item) for item in value]
     return value
 
 
-def _given(keys: Mapping[str, Any], place: Place) -> MarkedDict:
+def _mark_nonempty_keys(keys: Mapping[str, Any], place: Place) -> MarkedDict:
     """Return the keys whose values are neither None nor empty, marked with the source location `place`.
 
     The omitted keys get their default values later.
     """
     marked_keys = MarkedDict(place)
     for key, value in keys.items():
-        plain = _plain(value)
+        plain = _to_plain_data(value)
         if plain is not None and plain not in ("", [], {}):
             marked_keys.put(key, mark(plain, place), place)
     return marked_keys

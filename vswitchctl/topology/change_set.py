@@ -17,7 +17,7 @@ from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import EndpointNode, Link, Node, Topology, link_name
-from vswitchctl.topology.object_reuse import POLICY_SECTIONS, alike
+from vswitchctl.topology.object_reuse import POLICY_SECTIONS, is_equal_in_order
 
 SECTIONS: Final = tuple(
     name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"
@@ -157,7 +157,9 @@ def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str
         if getattr(topology, section) is getattr(before, section):
             continue
         old, new = named_entities(before, section), named_entities(topology, section)
-        changed = {name: entity for name, entity in new.items() if not alike(entity, old.get(name))}
+        changed = {
+            name: entity for name, entity in new.items() if not is_equal_in_order(entity, old.get(name))
+        }
         changed |= {name: None for name in old if name not in new}
         if changed:
             entities[section] = changed

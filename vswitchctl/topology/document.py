@@ -78,7 +78,7 @@ TOO_MANY_ERRORS = (
 """The message and the remedy that are reported when a document has more than MAX_FINDINGS errors."""
 
 
-def in_order(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     """Sort errors and warnings by file and line, and remove duplicates.
 
     Within one line, errors come before warnings.

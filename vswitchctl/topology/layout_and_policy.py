@@ -22,12 +22,12 @@ class LayoutSplitter:
 
     def __call__(self, topology: Topology) -> tuple[Topology, Topology]:
         """Return the topology without its groups and ACLs, and a topology with only the groups and ACLs."""
-        return self.layout(topology), self._half(topology, policy=True)
+        return self.layout(topology), self._extract_half(topology, policy=True)
 
     def layout(self, topology: Topology) -> Topology:
-        return self._half(topology, policy=False)
+        return self._extract_half(topology, policy=False)
 
-    def _half(self, topology: Topology, *, policy: bool) -> Topology:
+    def _extract_half(self, topology: Topology, *, policy: bool) -> Topology:
         names = [name for name in Topology.model_fields if (name in POLICY_SECTIONS) == policy]
         values = tuple(getattr(topology, name) for name in names)
         cached = self._known.get(policy)

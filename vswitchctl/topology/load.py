@@ -9,7 +9,7 @@ from pathlib import Path as FilePath
 from typing import Final, Literal
 
 from vswitchctl.topology.document import Document
-from vswitchctl.topology.formats.foreign_attributes import or_import
+from vswitchctl.topology.formats.foreign_attributes import add_import_hint
 from vswitchctl.topology.formats.graphml import read_graphml
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.lab_files import is_lab_file
@@ -39,7 +39,7 @@ def load(path: str | FilePath, *, run_python: bool = False) -> Document:
     path = FilePath(path)
     source = Source(place_of_file(path))
     if path.suffix.lower() == ".py":
-        return run_file(path) if run_python else _refused(source)
+        return run_file(path) if run_python else _refuse_python_file(source)
     text_and_format = read_text(path, source, FORMATS)
     return assemble(source) if text_and_format is None else load_text(*text_and_format, source.place.file)
 
@@ -72,12 +72,12 @@ def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple
         *others, last = (*formats, ".py") if formats is FORMATS else formats
         remedy = f"use a file with one of the extensions {', '.join(others)} or {last}"
         if suffix in (".gml", ".gexf"):
-            remedy = or_import(remedy, source.place)
+            remedy = add_import_hint(remedy, source.place)
         source.error(0, (), f"unknown file format '{path.suffix}'", remedy)
         return None
     try:
         raw = read_bytes(path)
-        format = FORMATS[suffix] if suffix else recognized(raw)
+        format = FORMATS[suffix] if suffix else detect_format(raw)
         return (decode_xml if format == "graphml" else decode)(raw, source), format
     except Unreadable:
         return None
@@ -96,7 +96,7 @@ def read_bytes(path: FilePath) -> bytes:
         return file.read(MAX_BYTES + 1)
 
 
-def recognized(raw: bytes) -> Format:
+def detect_format(raw: bytes) -> Format:
     """Detect the format of a document from its first bytes."""
     start = re.sub(rb"^\xef\xbb\xbf|^\xff\xfe|^\xfe\xff|[\0\s]+", b"", raw[:1000])
     if start.startswith(b"<"):
@@ -104,7 +104,7 @@ def recognized(raw: bytes) -> Format:
     return "json" if re.match(rb'\{["}]|\[[{"\]]', start) else "yaml"
 
 
-def _refused(source: Source) -> Document:
+def _refuse_python_file(source: Source) -> Document:
     remedy = "load the Python file with the vswitchctl command line, or write the topology as YAML"
     source.error(
         0,

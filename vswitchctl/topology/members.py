@@ -34,11 +34,13 @@ from vswitchctl.model.topology import (
     with_trunk,
 )
 from vswitchctl.topology.addresses.automatic import Taken
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
 
-OTHER_TENANT: Final = "another tenant already uses the NIC's MAC address; give the NIC another MAC address"
+OTHER_TENANT_MESSAGE: Final = (
+    "another tenant already uses the NIC's MAC address; give the NIC another MAC address"
+)
 """The message for a NIC that is refused because another tenant uses its MAC address.
 
 The message does not name the other tenant, because the owner of the NIC's network can read the message.
@@ -53,7 +55,7 @@ the topology file declares use the lowest numbers. See `intent/allocation.py`.
 
 
 @dataclass(frozen=True, slots=True)
-class _Joined:
+class _MemberLayout:
     """The nodes, links, zones and meters of a topology, including the NICs that joined through libvirt.
 
     `sources` maps each added entity to the network or port group that admitted the entity. `refused` maps the
@@ -77,7 +79,7 @@ class MemberNodes:
     def __init__(self) -> None:
         # Cache a plain function, not a bound method. A bound method would create a reference cycle, which
         # would keep outdated topologies in memory.
-        self._add = Latest(partial(_added, Latest(_joined)))
+        self._add = Latest(partial(_add_members, Latest(_build_member_layout)))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
         """Return the stored topology with nodes for the NICs that joined through libvirt.
@@ -88,7 +90,7 @@ class MemberNodes:
         return self._add(stored, members) if members else stored
 
 
-def _added(join: Latest[_Joined], stored: Stored, members: tuple[Member, ...]) -> Stored:
+def _add_members(join: Latest[_MemberLayout], stored: Stored, members: tuple[Member, ...]) -> Stored:
     topology = stored.topology
     joined = join(
         *(topology.name, topology.nodes, topology.links, topology.networks, topology.hosts),
@@ -113,7 +115,7 @@ def with_members(stored: Stored, members: tuple[Member, ...]) -> Stored:
     return MemberNodes()(stored, members)
 
 
-def group_of(network: Network, name: str) -> tuple[str, PortGroup | None]:
+def find_port_group(network: Network, name: str) -> tuple[str, PortGroup | None]:
     """Return the name and the settings of the port group that a NIC requests.
 
     An empty name selects the default port group. The settings are None if the network has no such port group.
@@ -122,7 +124,7 @@ def group_of(network: Network, name: str) -> tuple[str, PortGroup | None]:
     return name, network.portgroups.get(name, PortGroup() if name == DEFAULT_GROUP else None)
 
 
-def bridge_for(topology: Topology, network: str, host: str) -> str | None:
+def choose_member_bridge(topology: Topology, network: str, host: str) -> str | None:
     """Return the bridge of a host for the NICs that join the network through libvirt.
 
     A bridge that is already linked to a node of the network is preferred. Otherwise, the host's first bridge
@@ -137,20 +139,23 @@ def bridge_for(topology: Topology, network: str, host: str) -> str | None:
     ]
     if len(bridges) > 1:
         linked = {
-            peer for link in topology.links for end, peer in link.ways if _leads(topology, end, network)
+            peer
+            for link in topology.links
+            for end, peer in link.ways
+            if _is_in_network(topology, end, network)
         }
         bridges = [name for name in bridges if name in linked] or bridges
     return next(iter(bridges), None)
 
 
-def _leads(topology: Topology, end: str, network: str) -> bool:
+def _is_in_network(topology: Topology, end: str, network: str) -> bool:
     node, interface = topology.nodes.get(end), topology.interface(end)
     if isinstance(node, Uplink):
         return network in (node.network, *node.trunk)
     return network == (node.network if isinstance(node, LinuxBridge) else interface and interface.network)
 
 
-def _joined(
+def _build_member_layout(
     name: str,
     nodes: Mapping[str, Node],
     links: tuple[Link, ...],
@@ -161,16 +166,16 @@ def _joined(
     meters: Mapping[str, int],
     home: str,
     members: tuple[Member, ...],
-) -> _Joined:
+) -> _MemberLayout:
     declared = Topology(name=name).model_copy(
         update={"nodes": nodes, "links": links, "networks": networks, "hosts": hosts, "routers": routers}
     )
-    collector = _Joining(declared, home, claimants(members, hosts))
+    collector = _MemberCollector(declared, home, claimants(members, hosts))
     for member in effective(members):
         collector.add(member)
-    member_zones = _numbered(collector.zones, zones, range(LAST_ZONE, 0, -1))
-    member_meters = _numbered(collector.meters, meters, reversed(NUMBERS))
-    return _Joined(
+    member_zones = _assign_numbers(collector.zones, zones, range(LAST_ZONE, 0, -1))
+    member_meters = _assign_numbers(collector.meters, meters, reversed(NUMBERS))
+    return _MemberLayout(
         {**nodes, **collector.nodes},
         (*links, *collector.links),
         collector.sources,
@@ -180,7 +185,9 @@ def _joined(
     )
 
 
-def _numbered(wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterable[int]) -> dict[str, int]:
+def _assign_numbers(
+    wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterable[int]
+) -> dict[str, int]:
     """Assign each endpoint its wanted number, or the next number from `free` if that number is in use."""
     used, assigned = set(taken.values()), dict[str, int]()
     for end, number in wanted.items():
@@ -191,7 +198,7 @@ def _numbered(wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterabl
     return {end: assigned[end] if end in assigned else next(unused) for end in wanted}
 
 
-class _Joining:
+class _MemberCollector:
     """A collector that builds the nodes and links for NICs that join networks through libvirt."""
 
     def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
@@ -209,13 +216,13 @@ class _Joining:
         self._declared = declared
         self._home = home
         self._bridges: dict[tuple[str, str], str | None] = {}
-        self._machines: dict[tuple[str, str], str] = {}
+        self._vm_node_names: dict[tuple[str, str], str] = {}
         self._macs: dict[str, list[tuple[str, str]]] = {}
         self._addresses = dict[tuple[str, str], str]()
         self._reserved = ReservedMacs(declared, home)
         self._allowed: dict[tuple[str, str | None], str] = {}
         for end, interface in declared.endpoints().items():
-            self._take(end, interface, declared.endpoint_mac(end))
+            self._record_addresses(end, interface, declared.endpoint_mac(end))
             for pair in interface.allowed:
                 self._allowed[interface.network, pair.mac] = f"'{end}'"
         for network, spec in declared.networks.items():
@@ -232,7 +239,7 @@ class _Joining:
             for mac in node.nics
         }
 
-    def _take(self, end: str, interface: Interface, mac: str) -> None:
+    def _record_addresses(self, end: str, interface: Interface, mac: str) -> None:
         self._macs.setdefault(mac, []).append((end, interface.network))
         for text in interface.ip:
             self._addresses[interface.network, text.partition("/")[0]] = end
@@ -249,7 +256,7 @@ class _Joining:
             return
         name = self._node(member, network.tenant)
         problem = member.problem or next(self._problems(member, network), "")
-        group_name, group = group_of(network, member.portgroup)
+        group_name, group = find_port_group(network, member.portgroup)
         bridge = self._bridge(member)
         origin = f"networks/{member.network}"
         if group_name in network.portgroups:
@@ -277,10 +284,10 @@ class _Joining:
             ip=tuple(member.ip.split()),
             **{key: getattr(group, key) for key in PortGroup.model_fields if key != "description"},
         )
-        self._take(end, interface, member.mac)
+        self._record_addresses(end, interface, member.mac)
         node = node.model_copy(update={"interfaces": {**node.interfaces, member.mac: interface}})
         self.nodes[name] = node = with_trunk(node, self._declared.networks)  # type: ignore[assignment]
-        for trunk_network in self._trunked(member, group):
+        for trunk_network in self._find_trunk_networks(member, group):
             self._macs[member.mac].append((end, trunk_network))
         self._link(Link(ends=(end, bridge)), end, origin)
         vlans = unlinked({name: node.interfaces}, {end: bridge}, ()) if interface.trunk else ()
@@ -299,13 +306,15 @@ class _Joining:
         key = member.network, host
         if key not in self._bridges:
             may_have_bridge = self._declared.hosts or self._home in ("", member.host)
-            self._bridges[key] = bridge_for(self._declared, member.network, host) if may_have_bridge else None
+            self._bridges[key] = (
+                choose_member_bridge(self._declared, member.network, host) if may_have_bridge else None
+            )
         return self._bridges[key]
 
     def _node(self, member: Member, tenant: str) -> str:
         """Return the node name for a NIC's VM. All NICs of a VM in one tenant's networks share a node."""
         vm_key = member.domain, tenant
-        if vm_key not in self._machines:
+        if vm_key not in self._vm_node_names:
             names = (
                 member.name,
                 f"{member.name[:30]}-{tenant[:30]}",
@@ -314,10 +323,10 @@ class _Joining:
             free_names = (
                 name for name in names if name not in self._declared.nodes and name not in self.nodes
             )
-            self._machines[vm_key] = next(free_names, f"{tenant[:20]}-{member.domain}")
-        return self._machines[vm_key]
+            self._vm_node_names[vm_key] = next(free_names, f"{tenant[:20]}-{member.domain}")
+        return self._vm_node_names[vm_key]
 
-    def _trunked(self, member: Member, group: PortGroup | None) -> list[str]:
+    def _find_trunk_networks(self, member: Member, group: PortGroup | None) -> list[str]:
         """Return the additional networks that the NIC joins as VLANs if its port group is a trunk."""
         if group is None or not group.trunk:
             return []
@@ -345,16 +354,16 @@ class _Joining:
 
     def _problems(self, member: Member, network: Network) -> Iterator[str]:
         """Yield the reasons why a NIC cannot join its network."""
-        group, policy = group_of(network, member.portgroup)
-        networks = (member.network, *self._trunked(member, policy))
+        group, policy = find_port_group(network, member.portgroup)
+        networks = (member.network, *self._find_trunk_networks(member, policy))
         yield from self._reservations(member.mac, networks)
         for end, owner_network in self._macs.get(member.mac, ()):
             if owner_network in networks:
                 yield f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
             elif self._declared.networks[owner_network].tenant != network.tenant:
-                yield OTHER_TENANT
+                yield OTHER_TENANT_MESSAGE
         if policy is None:
-            remedy = one_of(group, network.portgroups, "the port groups are")
+            remedy = suggest_name(group, network.portgroups, "the port groups are")
             yield f"the network has no port group '{group}'; {remedy or 'add the port group to the network'}"
         if self._bridge(member) is None:
             yield f"host '{member.host}' has no bridge in this topology; add a bridge for the host"

@@ -5,10 +5,10 @@ from __future__ import annotations
 import difflib
 from collections.abc import Collection, Iterable, Sequence
 
-MOST_LISTED = 8
+MAX_LISTED_NAMES = 8
 """The maximum number of names that one message lists."""
 
-MOST_COMPARED = 2000
+MAX_COMPARED_NAMES = 2000
 """The maximum number of names to compare with a misspelled name.
 
 Each comparison with difflib takes about 10 microseconds.
@@ -20,7 +20,7 @@ def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
 
     `cutoff` is the minimum similarity, from 0 to 1. The value 1 requires equal names, ignoring case.
     """
-    candidates = list(known)[:MOST_COMPARED]
+    candidates = list(known)[:MAX_COMPARED_NAMES]
     by_lowercase = {candidate.lower(): candidate for candidate in reversed(candidates)}
     matches = difflib.get_close_matches(name[:64].lower(), by_lowercase, n=1, cutoff=cutoff)
     return by_lowercase[matches[0]] if matches else None
@@ -28,11 +28,11 @@ def nearest(name: str, known: Iterable[str], cutoff: float = 0.6) -> str | None:
 
 def list_some(items: Sequence[object]) -> str:
     """Return the first few items as a comma-separated list, followed by the number of omitted items."""
-    listed = ", ".join(map(str, items[:MOST_LISTED]))
-    return f"{listed} and {len(items) - MOST_LISTED:,} more" if len(items) > MOST_LISTED else listed
+    listed = ", ".join(map(str, items[:MAX_LISTED_NAMES]))
+    return f"{listed} and {len(items) - MAX_LISTED_NAMES:,} more" if len(items) > MAX_LISTED_NAMES else listed
 
 
-def one_of(name: str, known: Collection[str], introduction: str) -> str:
+def suggest_name(name: str, known: Collection[str], introduction: str) -> str:
     """Return a hint that suggests the known name which is most similar to `name`.
 
     If no name is similar, the hint lists the known names. The hint is empty if there are too many to list.
@@ -40,4 +40,4 @@ def one_of(name: str, known: Collection[str], introduction: str) -> str:
     similar_name = nearest(name, known)
     if similar_name is not None:
         return f"did you mean '{similar_name}'?"
-    return f"{introduction} {list_some(list(known))}" if 0 < len(known) <= MOST_LISTED * 2 else ""
+    return f"{introduction} {list_some(list(known))}" if 0 < len(known) <= MAX_LISTED_NAMES * 2 else ""

@@ -12,7 +12,7 @@ from itertools import chain, islice
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.topology import Interface, PortGroup, Topology
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
-from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, in_order
+from vswitchctl.topology.document import MAX_FINDINGS, Document, Finding, sort_findings
 from vswitchctl.topology.loading.marked_data import path_text, place_of_source
 
 
@@ -23,7 +23,7 @@ def policy_notes(document: Document) -> tuple[Finding, ...]:
         return ()
     searches = (search for hooks in load_hooks(CheckHooks).values() for search in hooks.notes)
     all_notes = chain.from_iterable(search(topology, sources) for search in searches)
-    notes = in_order(islice(all_notes, MAX_FINDINGS))
+    notes = sort_findings(islice(all_notes, MAX_FINDINGS))
     if next(all_notes, None) is None:
         return notes
     place = place_of_source(sources.get("topology", ""))

@@ -13,18 +13,18 @@ from vswitchctl.model.topology import Topology
 POLICY_SECTIONS: Final = ("groups", "acls")
 """The sections of a topology that can change without an effect on its devices and addresses."""
 
-LAYOUT: Final = tuple(name for name in Topology.model_fields if name not in POLICY_SECTIONS)
+LAYOUT_FIELDS: Final = tuple(name for name in Topology.model_fields if name not in POLICY_SECTIONS)
 """The names of all fields of a topology except its groups and ACLs."""
 
 
 def shares_layout(topology: Topology, known: Topology) -> bool:
     """Return whether two topologies share the same objects for all fields except groups and ACLs."""
-    return all(getattr(topology, name) is getattr(known, name) for name in LAYOUT)
+    return all(getattr(topology, name) is getattr(known, name) for name in LAYOUT_FIELDS)
 
 
-def sharing(new: Topology, old: Topology) -> Topology:
+def reuse_unchanged_objects(new: Topology, old: Topology) -> Topology:
     """Return the topology `new`, with each unchanged part replaced by the equal object from `old`."""
-    parts = {name: _shared(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
+    parts = {name: _reuse_section(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
     if all(parts[name] is getattr(old, name) for name in parts):
         return old
     if all(parts[name] is getattr(new, name) for name in parts):
@@ -32,11 +32,11 @@ def sharing(new: Topology, old: Topology) -> Topology:
     return new.model_copy(update=parts)
 
 
-def _shared(new: Any, old: Any) -> Any:
+def _reuse_section(new: Any, old: Any) -> Any:
     if new is old:
         return old
     if isinstance(new, dict) and isinstance(old, dict):
-        merged: Any = {name: _equal(value, old.get(name)) for name, value in new.items()}
+        merged: Any = {name: _reuse_if_equal(value, old.get(name)) for name, value in new.items()}
         pairs = zip(merged.items(), old.items(), strict=False)
         is_unchanged = len(merged) == len(old) and all(a == b and x is y for (a, x), (b, y) in pairs)
     elif isinstance(new, tuple) and isinstance(old, tuple):
@@ -44,15 +44,15 @@ def _shared(new: Any, old: Any) -> Any:
         merged = tuple(old_items.get(item, item) for item in new)
         is_unchanged = len(merged) == len(old) and all(x is y for x, y in zip(merged, old, strict=True))
     else:
-        return _equal(new, old)
+        return _reuse_if_equal(new, old)
     return old if is_unchanged else merged
 
 
-def _equal(new: Any, old: Any) -> Any:
-    return old if alike(new, old) else new
+def _reuse_if_equal(new: Any, old: Any) -> Any:
+    return old if is_equal_in_order(new, old) else new
 
 
-def alike(new: Any, old: Any) -> bool:
+def is_equal_in_order(new: Any, old: Any) -> bool:
     """Return whether two entities or sections are equal, including the order of their names.
 
     Python ignores the order when it compares dictionaries. The order matters here, because the default route
@@ -61,5 +61,7 @@ def alike(new: Any, old: Any) -> bool:
     if new is old or new != old:
         return new is old
     if isinstance(new, dict):
-        return list(new) == list(old) and all(alike(entity, old[name]) for name, entity in new.items())
+        return list(new) == list(old) and all(
+            is_equal_in_order(entity, old[name]) for name, entity in new.items()
+        )
     return tuple(getattr(new, "interfaces", ())) == tuple(getattr(old, "interfaces", ()))

@@ -15,7 +15,7 @@ from typing import Any, Final
 from vswitchctl.model.document.declaration import DeclaredKey, declared_keys, nested_models
 from vswitchctl.model.document.patterns import NAME, one_or_many
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.loading.model_validation import EXTENSION
+from vswitchctl.topology.loading.model_validation import EXTENSION_PREFIX
 from vswitchctl.topology.short_forms.schema import add_short_forms
 
 DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -25,7 +25,7 @@ def json_schema() -> dict[str, Any]:
     """Return the JSON Schema of the topology file as a dictionary."""
     schema = Topology.model_json_schema()
     definitions = schema["$defs"]
-    _names_checked(schema)
+    _require_valid_names(schema)
     for model in nested_models(Topology):
         properties = definitions.get(model.__name__, schema)["properties"]
         for declared in declared_keys(model).values():
@@ -40,7 +40,7 @@ def json_schema() -> dict[str, Any]:
             section["type"] = [section["type"], "null"]
     schema["properties"]["links"]["anyOf"].append({"type": "null"})
     add_short_forms(schema, NAME)
-    schema["patternProperties"] = {f"^{EXTENSION}": {}}
+    schema["patternProperties"] = {f"^{EXTENSION_PREFIX}": {}}
     for described in (schema, *definitions.values()):
         described["description"] = re.sub(r"\s+", " ", described["description"])
     return {"$schema": DIALECT, **schema, "title": "vswitchctl topology"}
@@ -74,14 +74,14 @@ def _replace(properties: dict[str, Any], key: str, checked: dict[str, Any]) -> N
     properties[key] = {**metadata, **({"anyOf": [checked, {"type": "null"}]} if optional else checked)}
 
 
-def _names_checked(schema: Any) -> None:
+def _require_valid_names(schema: Any) -> None:
     """Change the schema so that every key of a mapping must match the pattern for names.
 
     pydantic generates `patternProperties`, which also accepts keys that do not match the pattern.
     """
     for value in schema.values() if isinstance(schema, dict) else schema:
         if isinstance(value, dict | list):
-            _names_checked(value)
+            _require_valid_names(value)
     if isinstance(schema, dict) and isinstance(schema.get("patternProperties"), dict):
         ((pattern, item),) = schema.pop("patternProperties").items()
         schema["propertyNames"] = {**schema.get("propertyNames", {}), "pattern": pattern}

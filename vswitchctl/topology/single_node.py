@@ -25,19 +25,19 @@ from vswitchctl.model.topology import (
     link_name,
     split_end,
 )
-from vswitchctl.topology.addresses.pools import bare
+from vswitchctl.topology.addresses.pools import strip_prefix_length
 from vswitchctl.topology.change_set import (
     ChangeSet,
     node_change_set,
 )
-from vswitchctl.topology.checks.automatic_addresses import taken_over
+from vswitchctl.topology.checks.automatic_addresses import check_assigned_address_conflicts
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.validate import issues
 
 
-def change_of(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
+def build_node_change(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
     """Return the change set that adds or replaces a node, with all implied interfaces and links.
 
     A new node is marked `standalone`. Raise UserError if an interface has no link and its bridge cannot be
@@ -110,11 +110,14 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
 
 def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ...]:
     """Return the errors that the change of one node adds to a valid topology. The paths refer to `after`."""
-    names = _concerned(before, after, name) | _related_by_keys(after, name)
-    former, part = part_with(before, names), part_with(after, names)
+    names = _find_nodes_sharing_addresses(before, after, name) | _related_by_keys(after, name)
+    former, part = reduce_to_endpoints(before, names), reduce_to_endpoints(after, names)
     errors = list(_errors(part, after, name))
     former_errors = {key for key, _ in _errors(former, before, name)} if errors else set()
-    return (*(issue for key, issue in errors if key not in former_errors), *taken_over(part, former))
+    return (
+        *(issue for key, issue in errors if key not in former_errors),
+        *check_assigned_address_conflicts(part, former),
+    )
 
 
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
@@ -147,7 +150,7 @@ def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
     return ("links", whole.links.index(link), *inside)
 
 
-def part_with(topology: Topology, names: Collection[str]) -> Topology:
+def reduce_to_endpoints(topology: Topology, names: Collection[str]) -> Topology:
     """Return a copy of the topology that omits each endpoint not in `names`, and its links."""
     nodes = {
         name: node
@@ -163,12 +166,12 @@ def part_with(topology: Topology, names: Collection[str]) -> Topology:
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
-def _concerned(before: Topology, after: Topology, name: str) -> frozenset[str]:
+def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) -> frozenset[str]:
     """Return the changed node and the nodes that share one of its old or new IP or MAC addresses."""
     node_addresses = {
         key
         for topology in (before, after)
-        for _, key in _identities(topology, [name] if name in topology.nodes else [], derived=True)
+        for _, key in _list_node_addresses(topology, [name] if name in topology.nodes else [], derived=True)
     }
     # Generated MAC addresses are derived from unique names, so they do not collide with each other.
     # Generating the addresses of all endpoints is slow, and is needed only if the node declares a MAC address
@@ -185,7 +188,7 @@ def _concerned(before: Topology, after: Topology, name: str) -> frozenset[str]:
             name,
             *(
                 node_name
-                for node_name, key in _identities(after, after.nodes, derived)
+                for node_name, key in _list_node_addresses(after, after.nodes, derived)
                 if key in node_addresses
             ),
         )
@@ -201,7 +204,7 @@ def _related_by_keys(topology: Topology, name: str) -> set[str]:
     return related
 
 
-def _identities(
+def _list_node_addresses(
     topology: Topology, names: Collection[str], derived: bool
 ) -> Iterator[tuple[str, tuple[str, str]]]:
     """Yield (node name, (network, address)) for each IP and MAC address of the named nodes.
@@ -212,6 +215,6 @@ def _identities(
         node = topology.nodes[name]
         for interface_name, interface in node.interfaces.items() if isinstance(node, EndpointNode) else ():
             for text in interface.ip:
-                yield name, (interface.network, bare(text))
+                yield name, (interface.network, strip_prefix_length(text))
             if derived or interface.mac or isinstance(node, Vm):
                 yield name, (interface.network, topology.endpoint_mac(f"{name}:{interface_name}"))

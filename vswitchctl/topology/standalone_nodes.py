@@ -33,7 +33,7 @@ def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topolo
     return topology.model_copy(update={"nodes": nodes, "links": (*topology.links, *links)})
 
 
-def sources_at(names: Collection[str], sources: Mapping[str, str]) -> dict[str, str]:
+def select_node_sources(names: Collection[str], sources: Mapping[str, str]) -> dict[str, str]:
     """Return the source locations ('file:line') of the named nodes and of their interfaces and links."""
     node_sources = {}
     for entity, source in sources.items():

@@ -28,12 +28,12 @@ from vswitchctl.topology.checks import (
 from vswitchctl.topology.checks import names as check_names
 from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, in_order
+from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, sort_findings
 from vswitchctl.topology.layout_and_policy import LayoutSplitter
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
-from vswitchctl.topology.loading.source_lines import Placing
-from vswitchctl.topology.object_reuse import LAYOUT, POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.loading.source_lines import SourceLocator
+from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, POLICY_SECTIONS, shares_layout
 from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
@@ -49,26 +49,26 @@ def assemble(source: Source) -> Document:
             source.error(
                 0, (), "the document is empty", "write at least the topology's name, as in 'name: my-network'"
             )
-        return Document(None, {}, in_order(source.findings))
+        return Document(None, {}, sort_findings(source.findings))
     if not isinstance(source.data, MarkedDict):
         return Document(
-            None, {}, in_order(_with_new(source, check_shape(source.data, source.place).findings))
+            None, {}, sort_findings(_merge_findings(source, check_shape(source.data, source.place).findings))
         )
     expansion = expand(source.data)
     if expansion.too_large:
-        return Document(None, {}, in_order(_with_new(source, expansion.findings)))
+        return Document(None, {}, sort_findings(_merge_findings(source, expansion.findings)))
     shape = check_shape(expansion.data, source.place)
-    findings = _with_new(source, expansion.findings + shape.findings)
+    findings = _merge_findings(source, expansion.findings + shape.findings)
     if shape.topology is None:
-        return Document(None, {}, in_order(findings))
-    placing = Placing(expansion, shape, source.place)
+        return Document(None, {}, sort_findings(findings))
+    placing = SourceLocator(expansion, shape, source.place)
     findings += placing.findings(issues(shape.topology, shape.broken | expansion.broken))
     failed = any(finding.severity == "error" for finding in findings)
     topology = None if failed else shape.topology
-    return Document(topology, entity_sources(shape.topology, placing.place), in_order(findings))
+    return Document(topology, entity_sources(shape.topology, placing.place), sort_findings(findings))
 
 
-def _with_new(source: Source, findings: Iterable[Finding]) -> list[Finding]:
+def _merge_findings(source: Source, findings: Iterable[Finding]) -> list[Finding]:
     """Return the errors and warnings from reading the file, followed by `findings`.
 
     An entry of `findings` is omitted if the reader has already reported the same line and path.
@@ -119,53 +119,53 @@ def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[s
 
 BASE_CHECKS: Final = CheckHooks(
     layout=(
-        check_names.device_names,
-        check_names.uplink_devices,
-        check_names.descriptions,
-        references.tenants_exist,
-        references.networks_exist,
-        references.tenants_match,
-        references.vlan_tags,
-        references.uplink_networks,
-        references.expectations,
-        references.endpoints_exist,
-        links.ends_exist,
-        links.kinds_possible,
-        vlan_interfaces.linked,
-        vlan_interfaces.no_links_of_their_own,
-        vlan_interfaces.trunks,
-        links.no_duplicates,
-        links.endpoints_linked_once,
-        links.everything_linked,
-        links.linux_bridges_match,
-        links.linux_bridge_loops,
-        links.networks_whole,
-        addresses.unique_macs,
-        addresses.interface_addresses,
-        automatic_addresses.ranges,
-        automatic_addresses.choosable,
-        automatic_addresses.clear_of_machines,
-        addresses.subnets_disjoint,
-        addresses.subnets_usable,
+        check_names.check_device_names,
+        check_names.check_uplink_devices,
+        check_names.check_descriptions,
+        references.check_tenants_exist,
+        references.check_networks_exist,
+        references.check_tenants_match,
+        references.check_vlan_tags,
+        references.check_uplink_networks,
+        references.check_expectations,
+        references.check_endpoints_exist,
+        links.check_ends_exist,
+        links.check_link_kinds,
+        vlan_interfaces.check_vlan_links,
+        vlan_interfaces.check_no_separate_links,
+        vlan_interfaces.check_trunks,
+        links.check_duplicate_links,
+        links.check_endpoints_linked_once,
+        links.check_missing_links,
+        links.check_linux_bridge_networks,
+        links.check_linux_bridge_loops,
+        links.check_networks_connected,
+        addresses.check_unique_macs,
+        addresses.check_interface_addresses,
+        automatic_addresses.check_ranges,
+        automatic_addresses.check_subnet_available,
+        automatic_addresses.check_physical_lan_ranges,
+        addresses.check_subnets_disjoint,
+        addresses.check_subnets_unicast,
         addresses.routes,
-        addresses.mtus,
-        addresses.ipv6_mtus,
-        reserved_macs.unused,
-        hosts.hosts_exist,
-        hosts.nodes_placed,
-        hosts.links_between_hosts,
-        hosts.tunnels_apart,
+        addresses.check_mtus,
+        addresses.check_ipv6_mtus,
+        reserved_macs.check_reserved_macs,
+        hosts.check_hosts_exist,
+        hosts.check_nodes_have_hosts,
+        hosts.check_links_between_hosts,
+        hosts.check_tunnel_conflicts,
         hosts.addresses,
-        remote_switches.reached,
-        remote_switches.managed,
+        remote_switches.check_connections,
+        remote_switches.check_managing_hosts,
         remote_switches.links,
-        remote_switches.tunnels,
-        tuns.devices,
-        tuns.sources,
-        vms.nics,
+        remote_switches.check_remote_tunnels,
+        tuns.check_tun_names,
+        tuns.check_tun_subnets_allowed,
+        vms.check_unique_nics,
         vms.keys,
     ),
-    policy=(check_names.policy_descriptions,),
+    policy=(check_names.check_policy_descriptions,),
 )
 """The general checks of a topology. Each feature adds its own checks through `CheckHooks`."""
 
@@ -189,7 +189,7 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
     try:
         topology = with_chosen_addresses(topology)
     except NoAddressLeft as error:
-        yield _without_address(error)
+        yield _build_no_address_issue(error)
     checks = all_checks()
     yield from _found((*checks.layout, *checks.tightened, *checks.policy), Subject(topology, broken))
 
@@ -219,7 +219,7 @@ def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
         )
 
 
-def _without_address(error: NoAddressLeft) -> Issue:
+def _build_no_address_issue(error: NoAddressLeft) -> Issue:
     node, interface = split_end(error.end)
     return Issue(("nodes", node, "interfaces", interface, "ip"), error.message, error.remedy)
 
@@ -233,10 +233,10 @@ def validate(
 
     The function `place` returns the file and line for a path in the topology.
     """
-    return in_order(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
+    return sort_findings(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
 
 
-class _Submitted:
+class _CachingValidator:
     """A validator that caches its last result, and checks only the changed parts of the next topology.
 
     The cache helps because a plan validates a document twice, for errors and for warnings, and an apply of
@@ -248,9 +248,9 @@ class _Submitted:
 
     def __init__(self) -> None:
         self._halves = LayoutSplitter()
-        self._contents = Latest(_content), Latest(_content)
+        self._contents = Latest(_hash_content), Latest(_hash_content)
         self._last: tuple[tuple[bytes, bytes], tuple[Issue, ...]] = (b"", b""), ()
-        self._of_layout: tuple[bytes, tuple[Issue, ...]] = b"", ()
+        self._cached_layout_issues: tuple[bytes, tuple[Issue, ...]] = b"", ()
 
     def __call__(
         self, topology: Topology, place: Callable[[Path], Place] = lambda _: Place("topology")
@@ -265,7 +265,7 @@ class _Submitted:
         last = self._last
         if last[0] != (layout, policy):
             self._last = last = (layout, policy), tuple(self._found(topology, layout))
-        return in_order(finding_at(issue, place(issue.path)) for issue in last[1])
+        return sort_findings(finding_at(issue, place(issue.path)) for issue in last[1])
 
     def _found(self, topology: Topology, layout: bytes) -> Iterator[Issue]:
         try:
@@ -277,10 +277,10 @@ class _Submitted:
         # Compute the cache key again after assigning automatic addresses, because the assignment also depends
         # on the addresses that groups and ACLs name.
         if complete is not topology:
-            layout = _content(self._halves.layout(complete))
-        cached = self._of_layout
+            layout = _hash_content(self._halves.layout(complete))
+        cached = self._cached_layout_issues
         if cached[0] != layout:
-            self._of_layout = cached = (
+            self._cached_layout_issues = cached = (
                 layout,
                 tuple(_found((*all_checks().layout, _tightened_warnings), subject)),
             )
@@ -288,16 +288,18 @@ class _Submitted:
         yield from _found(all_checks().policy, subject)
 
 
-def _content(half: Topology) -> bytes:
+def _hash_content(half: Topology) -> bytes:
     return sha256(half.model_dump_json(exclude_unset=True).encode()).digest()
 
 
-validate_submitted: Final = _Submitted()
+validate_submitted: Final = _CachingValidator()
 
 
 def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:
     """Return the errors and warnings of the checks that read ACLs and groups."""
-    return in_order(finding_at(issue, place(issue.path)) for issue in _found(all_checks().policy, subject))
+    return sort_findings(
+        finding_at(issue, place(issue.path)) for issue in _found(all_checks().policy, subject)
+    )
 
 
 def validate_edit(
@@ -312,12 +314,14 @@ def validate_edit(
         try:
             topology = with_chosen_addresses(topology, known)
         except NoAddressLeft as error:
-            issue = _without_address(error)
+            issue = _build_no_address_issue(error)
             return (finding_at(issue, place(issue.path)),)
     if known is None or not _same_layout(topology, known):
         findings = validate_submitted(topology, place)
-        address_conflicts = automatic_addresses.taken_over(topology, known) if known is not None else ()
-        findings = in_order(
+        address_conflicts = (
+            automatic_addresses.check_assigned_address_conflicts(topology, known) if known is not None else ()
+        )
+        findings = sort_findings(
             (*findings, *(finding_at(issue, place(issue.path)) for issue in address_conflicts))
         )
     else:
@@ -339,7 +343,7 @@ def new_value_errors(
         errors = [issue for issue in errors if issue not in accepted]
         if not errors:
             break
-    return in_order(finding_at(issue, place(issue.path)) for issue in errors[:MAX_FINDINGS])
+    return sort_findings(finding_at(issue, place(issue.path)) for issue in errors[:MAX_FINDINGS])
 
 
 def _tightened_issues(subject: Subject) -> Iterator[Issue]:
@@ -351,7 +355,7 @@ def _tightened_warnings(subject: Subject) -> Iterator[Issue]:
 
 
 def _same_layout(topology: Topology, known: Topology) -> bool:
-    return all(getattr(topology, name) == getattr(known, name) for name in LAYOUT)
+    return all(getattr(topology, name) == getattr(known, name) for name in LAYOUT_FIELDS)
 
 
 def policy_subject(topology: Topology, stored: Topology) -> Subject:

@@ -12,23 +12,23 @@ from typing import Any, NamedTuple
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.topology import Lan, Topology, Vm, device_name
-from vswitchctl.vms.import_lans import unused
+from vswitchctl.vms.import_lans import choose_unused_name
 
 
-class Joined(NamedTuple):
+class MergedTopology(NamedTuple):
     """A merged topology, with notes on what the merge has assumed or omitted."""
 
     topology: Topology
     notes: tuple[str, ...]
 
 
-def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> Joined:
+def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> MergedTopology:
     """Merge the imported topologies in `parts`, which is keyed by host, into one topology.
 
     If `plug` is true, each host on a LAN gets a bridge that is linked to the LAN and to the NICs that use the
     LAN. If `plug` is false, applying the result changes nothing.
     """
-    site = _Site(plug)
+    site = _SiteBuilder(plug)
     for host, part in parts.items():
         site.lans_of(host, part)
     for host, part in parts.items():
@@ -44,7 +44,7 @@ def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) 
             "links": site.links,
         }
     )
-    return Joined(topology, tuple(site.notes))
+    return MergedTopology(topology, tuple(site.notes))
 
 
 @dataclass
@@ -60,7 +60,7 @@ class _PhysicalLan:
 
 
 @dataclass
-class _Site:
+class _SiteBuilder:
     """Builds the merged topology of all imported hosts.
 
     `on_lan` maps (host, imported network name) to the name of the shared network in the merged topology.
@@ -80,9 +80,9 @@ class _Site:
         for name, node in part.nodes.items():
             if not isinstance(node, Lan) or not isinstance(node.interface, str):
                 continue
-            lan = self._lan(host, node.interface, node.trunk.values())
+            lan = self._find_lan(host, node.interface, node.trunk.values())
             if lan is None:
-                lan = _PhysicalLan(unused(name, [existing.name for existing in self.lans]))
+                lan = _PhysicalLan(choose_unused_name(name, [existing.name for existing in self.lans]))
                 self.lans.append(lan)
             lan.interfaces[host] = node.interface
             for network, tag in node.trunk.items():
@@ -90,7 +90,7 @@ class _Site:
                     lan.networks[tag] = self._network(network, part.networks[network].tenant, host)
                 self.on_lan[host, network] = lan.networks[tag]
 
-    def _lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
+    def _find_lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
         """Return a LAN of other hosts that carries any of the VLANs in `tags`, or None.
 
         If several LANs match, prefer a LAN to which another host connects through a device of the same name.
@@ -104,7 +104,9 @@ class _Site:
 
     def _network(self, wanted: str, tenant: str, host: str) -> str:
         name = (
-            unused(wanted, ()) if wanted not in self.networks else unused(f"{wanted}-{host}", self.networks)
+            choose_unused_name(wanted, ())
+            if wanted not in self.networks
+            else choose_unused_name(f"{wanted}-{host}", self.networks)
         )
         self.networks[name] = {"tenant": tenant}
         return name
@@ -133,22 +135,22 @@ class _Site:
             for host, device in lan.interfaces.items() if self.plug else ():
                 end = lan.name
                 if device != common_device:
-                    end = unused(f"{lan.name}-{host}", {*nodes, *self.nodes})
+                    end = choose_unused_name(f"{lan.name}-{host}", {*nodes, *self.nodes})
                     nodes[end] = {"kind": "uplink", "interface": device, "lan": lan.name}
-                self.links.append({"ends": [_bridge(host), end]})
+                self.links.append({"ends": [_host_bridge_name(host), end]})
         return nodes
 
     def host(self, host: str, part: Topology) -> None:
         """Add the VMs of a host to the merged topology."""
         if self.plug and any(host in lan.interfaces for lan in self.lans):
-            self.nodes[_bridge(host)] = {"kind": "bridge", "host": host}
+            self.nodes[_host_bridge_name(host)] = {"kind": "bridge", "host": host}
         bridges = {end: peer for link in part.links for end, peer in link.ways}
         local_networks: dict[str, str] = {}
         for name, node in part.nodes.items():
             if isinstance(node, Vm):
-                self._vm(host, name, node, part, bridges, local_networks)
+                self._add_vm(host, name, node, part, bridges, local_networks)
 
-    def _vm(
+    def _add_vm(
         self,
         host: str,
         name: str,
@@ -164,7 +166,7 @@ class _Site:
                 "same MAC address"
             )
             return
-        key = name if name not in self.nodes else unused(f"{name}-{host}", self.nodes)
+        key = name if name not in self.nodes else choose_unused_name(f"{name}-{host}", self.nodes)
         interfaces: dict[str, Any] = {}
         for mac, interface in node.interfaces.items():
             self.nics[mac] = key
@@ -176,7 +178,7 @@ class _Site:
                     local[interface.network] = self._network(f"{interface.network}-{host}", tenant, host)
                 network = local[interface.network]
             elif self.plug:
-                self.links.append({"ends": [f"{key}:{mac}", _bridge(host)]})
+                self.links.append({"ends": [f"{key}:{mac}", _host_bridge_name(host)]})
                 bridge = note = ""
             note = f"this NIC is attached to bridge '{bridge}' on host {host}" if bridge else note
             interfaces[mac] = {
@@ -192,7 +194,7 @@ class _Site:
         }
 
 
-def _bridge(host: str) -> str:
+def _host_bridge_name(host: str) -> str:
     """Return a name for a host's bridge that fits the length limit of Linux device names."""
     name = f"br-{host}"
     return name if len(name) <= IFNAME_MAX else device_name("", host, "bridge")

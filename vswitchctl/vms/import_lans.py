@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.topology import Lan, LinuxBridge, Topology
 
-NAME_MAX = 63
+MAX_NAME_LENGTH = 63
 """The maximum length of a name in a topology (see `Name` in `model/document/value_types.py`)."""
 
 
@@ -28,7 +28,7 @@ def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
                 trunk[network] = tag
                 bridges.append(bridge)
         if trunk:
-            nodes[unused(f"lan-{device}", nodes)] = lan_node(device, trunk, bridges)
+            nodes[choose_unused_name(f"lan-{device}", nodes)] = lan_node(device, trunk, bridges)
     return topology.model_copy(update={"nodes": nodes})
 
 
@@ -44,10 +44,10 @@ def lan_node(device: str, trunk: Mapping[str, int], bridges: Sequence[str]) -> L
     return Lan(kind="lan", interface=device, trunk=dict(trunk), description=text)
 
 
-def unused(name: str, taken: Collection[str]) -> str:
+def choose_unused_name(name: str, taken: Collection[str]) -> str:
     """Return `name`, shortened to the maximum length, with a numeric suffix if the name is taken."""
-    candidate, number = name[:NAME_MAX], 2
+    candidate, number = name[:MAX_NAME_LENGTH], 2
     while candidate in taken:
-        candidate = f"{name[: NAME_MAX - 6]}-{number}"
+        candidate = f"{name[: MAX_NAME_LENGTH - 6]}-{number}"
         number += 1
     return candidate

@@ -13,14 +13,14 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import Any
 
-from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VifKey
-from vswitchctl.model.state.members import NAME_MAX, is_ours, node_name
+from vswitchctl.model.state.members import MAX_NAME_LENGTH, is_ours, node_name
 from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 from vswitchctl.vms.import_lans import lan_node
 
-LOOSE, BYPASSING = "unplugged", "bypass"
+UNPLUGGED_NETWORK, BYPASS_NETWORK = "unplugged", "bypass"
 """The names of the placeholder networks for unplugged NICs and for NICs that bypass the switch."""
 
 
@@ -44,7 +44,7 @@ def discover(
     for bridge in sorted(netlink.foreign_bridges - own_bridges):
         draft.linux_bridge(bridge)
     for domain in domains.domains:
-        key = domain.name if names[domain.name] == 1 and _is_plain(domain.name) else domain.uuid
+        key = domain.name if names[domain.name] == 1 and _is_valid_domain_name(domain.name) else domain.uuid
         aliases = {domain.name, domain.uuid}
         nics = [
             nic for nic in domain.interfaces if not any(VifKey(alias, nic.mac) in taken for alias in aliases)
@@ -63,7 +63,7 @@ def discover(
     )
 
 
-def _is_plain(name: str) -> bool:
+def _is_valid_domain_name(name: str) -> bool:
     """Return whether a domain name is a valid value for the `domain` key of a topology (`DomainName`)."""
     return name.isprintable() and name == name.strip() and "/" not in name
 
@@ -96,22 +96,22 @@ class _Draft:
         self.nodes[bridge] = {"kind": "linux-bridge", "network": network, "external": True}
 
     def _network(self, wanted: str) -> str:
-        name = _unused(node_name(wanted), self.networks)
+        name = _choose_unused_name(node_name(wanted), self.networks)
         self.networks[name] = {"tenant": self.tenant}
         return name
 
-    def _shared(self, name: str) -> str:
+    def _shared_network(self, name: str) -> str:
         """Return the name of a network that several NICs share. Create the network on first use."""
         if name not in self.network_of:
             self.network_of[name] = self._network(name)
         return self.network_of[name]
 
     def vm(self, domain: Domain, key: str, nics: list[DomainInterface]) -> None:
-        name = _unused(node_name(domain.name), self.nodes)
+        name = _choose_unused_name(node_name(domain.name), self.nodes)
         interfaces: dict[str, Any] = {}
         remarks = [domain.problem] if domain.problem else []
         for nic in nics:
-            network, bridge, extra_keys = self._place(nic)
+            network, bridge, extra_keys = self._locate_nic(nic)
             if int(nic.mac[:2], 16) & 1 or nic.mac in interfaces or (network, nic.mac) in self.macs:
                 remarks.append(
                     f"NIC {nic.mac} was not imported, because its MAC address is a multicast address or "
@@ -130,15 +130,17 @@ class _Draft:
             "description": "; ".join(remarks),
         }
 
-    def _place(self, nic: DomainInterface) -> tuple[str, str, dict[str, Any]]:
+    def _locate_nic(self, nic: DomainInterface) -> tuple[str, str, dict[str, Any]]:
         """Return a NIC's network, its Linux bridge ('' for none), and additional keys for its interface."""
-        if nic.type not in PLUGGABLE:
+        if nic.type not in TAP_INTERFACE_TYPES:
             extra_keys = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
-            return self._shared(BYPASSING), "", extra_keys
+            return self._shared_network(BYPASS_NETWORK), "", extra_keys
         ovs_bridge, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
         # Prefer the bridge that the NIC is attached to now. Use the domain XML only if the NIC has no TAP
         # device.
-        bridge = self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._declared(nic)
+        bridge = (
+            self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._bridge_from_xml(nic)
+        )
         if not ovs_bridge and bridge in self.nodes:
             return self.network_of[bridge], bridge, {}
         current = ovs_bridge or bridge
@@ -148,11 +150,11 @@ class _Draft:
                 "add a link from the NIC to a bridge of this topology"
             )
             tag = re.search(r"\btag=(\d+)", settings)
-            network = self._shared(f"{current}-{tag[1]}" if tag else current)
+            network = self._shared_network(f"{current}-{tag[1]}" if tag else current)
             if tag:
                 self.vlans.setdefault(current, {})[network] = int(tag[1])
             return network, "", {"description": text}
-        return self._shared(LOOSE), "", {}
+        return self._shared_network(UNPLUGGED_NETWORK), "", {}
 
     def physical_lans(self) -> None:
         """Add a LAN node for each Open vSwitch bridge that has tagged NICs and exactly one trunk uplink."""
@@ -166,19 +168,21 @@ class _Draft:
                 and port not in self.netlink.taps
             ]
             if len(uplinks) == 1:
-                self.nodes[_unused(f"lan-{uplinks[0]}", self.nodes)] = lan_node(uplinks[0], trunk, [bridge])
+                self.nodes[_choose_unused_name(f"lan-{uplinks[0]}", self.nodes)] = lan_node(
+                    uplinks[0], trunk, [bridge]
+                )
 
-    def _declared(self, nic: DomainInterface) -> str:
+    def _bridge_from_xml(self, nic: DomainInterface) -> str:
         """Return the bridge that a NIC's XML names, either directly or through a libvirt network."""
         networks = (network.bridge for network in self.domains.networks if network.name == nic.source)
         by_network = next(networks, "") if nic.type == "network" else ""
         return nic.bridge or by_network
 
 
-def _unused(name: str, taken: Collection[str]) -> str:
+def _choose_unused_name(name: str, taken: Collection[str]) -> str:
     if name not in taken:
         return name
     number = 2
-    while f"{name[: NAME_MAX - 6]}-{number}" in taken:
+    while f"{name[: MAX_NAME_LENGTH - 6]}-{number}" in taken:
         number += 1
-    return f"{name[: NAME_MAX - 6]}-{number}"
+    return f"{name[: MAX_NAME_LENGTH - 6]}-{number}"

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.doctor.vms import findings
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.drivers.libvirt.driver import LibvirtDriver
 from vswitchctl.drivers.libvirt.hooks import missing_hooks
-from vswitchctl.drivers.netlink.fdb import learned
+from vswitchctl.drivers.netlink.fdb import read_learned_macs
 from vswitchctl.errors import UserError
 from vswitchctl.features.libvirt_networks.doctor import member_findings
 from vswitchctl.intent.full_replica import Database
@@ -86,12 +86,12 @@ class VmService:
         """
         with self._loop.paused():
             checksums = self._loop.preview.system_datapath(self._loop.ovs.read())
-        mtu = self._carried(domain, request.mac)
+        mtu = self._nic_mtu(domain, request.mac)
         self.libvirt().attach(
             domain, request.mac, request.model, config=request.config, checksums=checksums, mtu=mtu
         )
 
-    def _carried(self, domain: str, mac: str) -> int:
+    def _nic_mtu(self, domain: str, mac: str) -> int:
         """Return the MTU of a NIC's network, or libvirt's default MTU if no topology declares the NIC."""
         aliases = ({vm.name, vm.uuid} for vm in self.libvirt().read().domains)
         names = next((names for names in aliases if domain in names), {domain})
@@ -131,7 +131,7 @@ class VmService:
             netlink = self._loop.preview.read_netlink(ovs)
             vms = self._loop.preview.facts(ovs, netlink).vms
         own_devices = {name for name, owner in netlink.devices.items() if owner is not None}
-        vm_findings = findings(intent, self._loop.host, vms, learned(own_devices))
+        vm_findings = findings(intent, self._loop.host, vms, read_learned_macs(own_devices))
         # Read the domains again, because libvirt sends no event for `virsh autostart`.
         self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host, domains = self._loop.host, self.libvirt().read()
@@ -147,7 +147,7 @@ class VmService:
             )
         return self._loop.domains
 
-    def _look(self) -> _Look:
+    def _look(self) -> _VmSnapshot:
         domains = self.libvirt().read()
         with self._loop.paused():
             netlink, ovs = self._loop.netlink.read(), self._loop.ovs.read()
@@ -156,11 +156,11 @@ class VmService:
             name: replace(stored, topology=local_part(stored.topology, host, stored.home))
             for name, stored in self._store.read().items()
         }
-        return _Look(domains, netlink, ovs, intent)
+        return _VmSnapshot(domains, netlink, ovs, intent)
 
 
 @dataclass(frozen=True, slots=True)
-class _Declared:
+class _DeclaredInterface:
     """A VM interface as a topology declares it."""
 
     topology: str
@@ -168,7 +168,7 @@ class _Declared:
     interface: Interface
 
 
-class _Look:
+class _VmSnapshot:
     """A snapshot of this host's domains, network devices, Open vSwitch state and topologies."""
 
     def __init__(
@@ -179,7 +179,7 @@ class _Look:
         self.ovs = ovs
         self.facts: VmFacts = vm_facts(domains, netlink, ovs)
         self.declared = {
-            VifKey(node.domain, mac): _Declared(name, f"{node_name}:{mac}", interface)
+            VifKey(node.domain, mac): _DeclaredInterface(name, f"{node_name}:{mac}", interface)
             for name, stored in sorted(intent.items())
             for node_name, node in stored.topology.nodes.items()
             if isinstance(node, Vm)
@@ -204,7 +204,7 @@ class _Look:
             if isinstance(node, Vm)
         ]
 
-    def _declaration(self, domain: Domain, mac: str) -> _Declared | None:
+    def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
         """Find a NIC's declaration by its domain's UUID, or by the domain's name if the name is unique."""
         declared = self.declared.get(VifKey(domain.uuid, mac))
         if declared is None and self._names[domain.name] == 1:
@@ -220,7 +220,7 @@ class _Look:
         for key, declared in self.declared.items():
             by_name = key.domain == domain.name and self._names[domain.name] == 1
             if key.mac not in present_macs and (by_name or key.domain == domain.uuid):
-                nics.append(_absent(key.mac, declared, states))
+                nics.append(_absent_nic_view(key.mac, declared, states))
         return VmView(
             domain=domain.name,
             uuid=domain.uuid,
@@ -235,7 +235,7 @@ class _Look:
         absent: dict[str, list[NicView]] = {}
         for key, declared in self.declared.items():
             if key.domain not in self.facts.domains:
-                absent.setdefault(key.domain, []).append(_absent(key.mac, declared, states))
+                absent.setdefault(key.domain, []).append(_absent_nic_view(key.mac, declared, states))
         for name, nics in absent.items():
             yield VmView(domain=name, nics=tuple(nics))
 
@@ -302,7 +302,7 @@ class _Look:
         )
 
 
-def _declared_nic(view: NicView, declared: _Declared, states: Statuses) -> NicView:
+def _declared_nic(view: NicView, declared: _DeclaredInterface, states: Statuses) -> NicView:
     entity = f"interfaces/{declared.end}"
     status, reason = states.of(Owner(declared.topology, entity))
     fields: dict[str, object] = {
@@ -317,5 +317,5 @@ def _declared_nic(view: NicView, declared: _Declared, states: Statuses) -> NicVi
     return view.model_copy(update=fields)
 
 
-def _absent(mac: str, declared: _Declared, states: Statuses) -> NicView:
+def _absent_nic_view(mac: str, declared: _DeclaredInterface, states: Statuses) -> NicView:
     return _declared_nic(NicView(mac=mac), declared, states)

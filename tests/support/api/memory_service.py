@@ -70,7 +70,7 @@ from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.entity_changes import node_change
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 KINDS = {
     "bridge": "bridge",
@@ -260,7 +260,7 @@ class MemoryService(DeclaredService):
         if query.bridge is not None and query.bridge not in self.flow_views:
             known = [view.name for view in self.bridges()]
             raise NotFound(
-                f"bridge '{query.bridge}' does not exist", one_of(query.bridge, known, "bridges are:")
+                f"bridge '{query.bridge}' does not exist", suggest_name(query.bridge, known, "bridges are:")
             )
         views = (
             view

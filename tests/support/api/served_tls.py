@@ -17,7 +17,7 @@ from vswitchctl.api.app import create_app
 from vswitchctl.api.http.limits import ApiLimits
 from vswitchctl.api.http.server import ApiServer, Tcp
 from vswitchctl.api.http.tls import TlsFiles
-from vswitchctl.model.state.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki import authority
 from vswitchctl.pki.tokens import TokenService
@@ -58,10 +58,10 @@ class ServedTls:
     def host(self, host: str = "hv2", tenant: str = "") -> httpx.Client:
         """Another host, which has a certificate and no token."""
         path = self.directory / host
-        authority.place(path, authority.issue(self.files, host, days=1))
+        authority.write_certificate_files(path, authority.issue(self.files, host, days=1))
         context = self.context()
         context.load_cert_chain(path / "host.crt", path / "host.key")
-        headers = {FOR_TENANT: tenant} if tenant else {}
+        headers = {TENANT_HEADER: tenant} if tenant else {}
         url = f"https://{self.peers[0]}:{self.peers[1]}/api/v1"
         return httpx.Client(verify=context, base_url=url, headers=headers, timeout=DEADLINE)
 
@@ -73,7 +73,7 @@ def host_files(path: Path, host: str = "hv1") -> authority.Directory:
     """An authority and a host's certificate from it, good for this machine."""
     made = authority.Directory(path)
     authority.init(made, days=2)
-    authority.place(path, authority.issue(made, host, days=1))
+    authority.write_certificate_files(path, authority.issue(made, host, days=1))
     return made
 
 

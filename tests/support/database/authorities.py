@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from vswitchctl.pki.authority import Issued, place
+from vswitchctl.pki.authority import IssuedCertificate, write_certificate_files
 
 PEM = serialization.Encoding.PEM
 
@@ -30,10 +30,10 @@ class Authority:
 
     def issue(self, directory: Path, host: str, address: str = "127.0.0.1", days: float = 5) -> Path:
         """days: until it ends; before today where negative."""
-        place(directory, self.issued(host, address, days))
+        write_certificate_files(directory, self.issued(host, address, days))
         return directory
 
-    def issued(self, host: str, address: str = "127.0.0.1", days: float = 5) -> Issued:
+    def issued(self, host: str, address: str = "127.0.0.1", days: float = 5) -> IssuedCertificate:
         key = ec.generate_private_key(ec.SECP256R1())
         names = x509.SubjectAlternativeName([x509.IPAddress(ip_address(address))])
         certificate = (
@@ -42,7 +42,7 @@ class Authority:
             .sign(self._key, hashes.SHA256())
         )
         private = key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        return Issued(
+        return IssuedCertificate(
             self._certificate.public_bytes(PEM), certificate.public_bytes(PEM), private, (address,),
             certificate.not_valid_after_utc,
         )  # fmt: skip

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from tests.support.database.authorities import Authority
 from tests.support.switch.instances import short_directory, wait_exit
-from vswitchctl.cluster.backup import Upkeep
+from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.settings import Settings
@@ -33,8 +33,8 @@ class Host:
         return Cluster(self.settings)
 
     @property
-    def upkeep(self) -> Upkeep:
-        return Upkeep(self.settings)
+    def upkeep(self) -> DatabaseMaintenance:
+        return DatabaseMaintenance(self.settings)
 
     @property
     def embedded(self) -> Embedded:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.pipeline.app import load_apps
@@ -44,6 +44,6 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> tuple[HostNames, Desir
     assert topology is not None, document.findings
     stored = allocated(topology, sources=document.sources)
     desired = compile_topology(stored, Facts(), load_apps())
-    facts = provisional(desired, Facts())
+    facts = with_placeholder_ofports(desired, Facts())
     desired = compile_topology(stored, facts, load_apps())
     return HostNames({"office": stored}, desired.ovs.bridges, desired.ovs.ports, facts.ofports), desired

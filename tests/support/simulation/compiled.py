@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_vnis, allocate_zones
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import DesiredState, Facts
@@ -24,5 +24,5 @@ def allocated(topology: Topology, **more: Any) -> Stored:
 
 def compiled_with_ports(stored: Stored, running: Facts = Facts()) -> DesiredState:  # noqa: B008  # frozen
     """What a host is to hold, once each of its ports has a number."""
-    facts = provisional(compile_topology(stored, running, load_apps()), running)
+    facts = with_placeholder_ofports(compile_topology(stored, running, load_apps()), running)
     return compile_topology(stored, facts, load_apps())

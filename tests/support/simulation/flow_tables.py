@@ -22,7 +22,7 @@ from typing import Any
 from os_ken.ofproto import ofproto_v1_4_parser as parser
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.flow import FlowTable
@@ -31,7 +31,7 @@ from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Vm, split_end
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import PUNT
-from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import pair
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
@@ -353,7 +353,7 @@ def all_running(topology: Topology) -> VmFacts:
 class Fabric:
     """A compiled topology: send a frame from an end and see who gets it, and how often."""
 
-    def __init__(self, topology: Topology, failed: Failed = frozenset()) -> None:
+    def __init__(self, topology: Topology, failed: FailedLinks = frozenset()) -> None:
         """failed: tunnels that carry nothing, as every host knows."""
         self.topology = topology
         self.failed = failed
@@ -368,7 +368,7 @@ class Fabric:
                 linux_bridges=frozenset(topology.nodes),
                 host=host,
             )
-            facts = provisional(compile_topology(stored, running, apps), running)
+            facts = with_placeholder_ofports(compile_topology(stored, running, apps), running)
             self.desired: DesiredState = compile_topology(stored, facts, apps)
             wiring = compile_wiring(topology, facts)
             self.port |= {where: facts.ofports[key] for where, key in wiring.ports.items()}

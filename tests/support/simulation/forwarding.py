@@ -9,7 +9,7 @@ import networkx as nx
 
 from tests.support.simulation.flow_tables import BROADCAST, Frame
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph.paths import segment, wires
+from vswitchctl.topology.graph.paths import build_network_graph, wires
 
 
 def attachments(topology: Topology, network: str) -> Mapping[str, str]:
@@ -22,7 +22,7 @@ def members(topology: Topology) -> dict[str, list[frozenset[str]]]:
     found: dict[str, list[frozenset[str]]] = {}
     for network in topology.networks:
         attached = attachments(topology, network)
-        graph = segment(topology, network)
+        graph = build_network_graph(topology, network)
         found[network] = [
             frozenset(end for end, switch in attached.items() if switch in component)
             for component in nx.connected_components(graph)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
-from vswitchctl.topology.queries.current_hosts import whereabouts
+from vswitchctl.topology.queries.current_hosts import find_current_host
 
 HOSTS = ("hv1", "hv2", "hv3")
 
@@ -23,7 +23,7 @@ class World:
 
     @property
     def at(self) -> str:
-        return whereabouts([move for one in self.said.values() for move in one.moves], "hv1", "br1")
+        return find_current_host([move for one in self.said.values() for move in one.moves], "hv1", "br1")
 
     def guest(self, host: str) -> Guest:
         """As a host sees it."""

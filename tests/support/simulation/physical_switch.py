@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from tests.support.simulation.flow_tables import BROADCAST, LIMIT, Fabric, Frame, Loop
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, split_end
-from vswitchctl.topology.graph.failed_tunnels import Failed
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.paths import pair, wires
 
 
@@ -20,7 +20,7 @@ class SiteFabric(Fabric):
 
     forgets = False
 
-    def __init__(self, topology: Topology, failed: Failed = frozenset()) -> None:
+    def __init__(self, topology: Topology, failed: FailedLinks = frozenset()) -> None:
         super().__init__(topology, failed)
         links = wires(topology)
         self.lans = links.lans

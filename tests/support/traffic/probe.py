@@ -24,12 +24,12 @@ from tests.support.traffic.reachability import (
     judge,
 )
 from vswitchctl.diagnostics.verification.probe import (
-    RETRY,
+    ARRIVAL_TIMEOUT,
+    RETRY_INTERVAL,
     SILENCE_TIMEOUT,
-    TIMEOUT,
     ignore_transient_errors,
     observe,
-    received,
+    receive_pending,
 )
 from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.drivers.netns import enter
@@ -48,7 +48,7 @@ def probe(
     expected: frozenset[Pair] | None = None,
     *,
     quiet: float = SILENCE_TIMEOUT / 2,
-    timeout: float = TIMEOUT,
+    timeout: float = ARRIVAL_TIMEOUT,
 ) -> Matrix:
     """Frames, then UDP: each takes `quiet` seconds where all that is expected arrives, else `timeout`.
 
@@ -63,7 +63,7 @@ def probe(
         exchange = _Exchange(topology, stack)
         start = time.monotonic()
         while True:
-            exchange.round(RETRY)
+            exchange.round(RETRY_INTERVAL)
             if time.monotonic() - start >= (quiet if answers <= exchange.answered else timeout):
                 return judge(topology, frozenset(exchange.answered), heard)
 
@@ -115,7 +115,7 @@ class _Exchange:
         end_of_round = time.monotonic() + seconds
         while (left := end_of_round - time.monotonic()) > 0:
             for key, _ in self._selector.select(left):
-                for data, peer in received(cast(socket.socket, key.fileobj)):
+                for data, peer in receive_pending(cast(socket.socket, key.fileobj)):
                     self._converse(key.data, data, peer)
 
     def _send(self, end: tuple[str, Family], kind: bytes, number: int, to: tuple[Any, ...]) -> None:

@@ -17,7 +17,7 @@ import networkx as nx
 
 from vswitchctl.diagnostics.verification.reachability import Family, Pair, first_addresses
 from vswitchctl.model.topology import Namespace, Topology, Vm, split_end
-from vswitchctl.topology.graph.paths import Wires, segment, wires
+from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
 from vswitchctl.topology.queries.routing import default_gateways, is_routed, router_of
 
 Answer = tuple[str, str, Family]
@@ -77,12 +77,12 @@ def _undecided(topology: Topology) -> frozenset[str]:
     return guests | {end for end, interface in endpoints.items() if interface.acls}
 
 
-def _joined(topology: Topology, network: str, links: Wires) -> list[list[str]]:
+def _joined(topology: Topology, network: str, links: LinkIndex) -> list[list[str]]:
     """The endpoints of a network, in the groups that its links join."""
     attached = links.attached.get(network, {})
     return [
         [end for end, switch in attached.items() if switch in part and topology.interface(end) is not None]
-        for part in nx.connected_components(segment(topology, network, links))
+        for part in nx.connected_components(build_network_graph(topology, network, links))
     ]
 
 

@@ -11,7 +11,7 @@ import pytest
 from tests.support.api.problems import RULE, problem
 from tests.support.api.served_api import DEADLINE, Served, document, http_client
 from vswitchctl.api.http import idempotency
-from vswitchctl.api.http.limits import BODY_MAX
+from vswitchctl.api.http.limits import MAX_BODY_BYTES
 
 
 def put(api: Served, description: str = "", **headers: str) -> httpx.Response:
@@ -231,17 +231,17 @@ def test_what_only_asks_is_asked_each_time(api: Served) -> None:
 
 def test_keys_are_bounded_in_number_length_and_age(api: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     put(api, **keyed("first"))
-    for number in range(idempotency.KEPT):
+    for number in range(idempotency.MAX_CACHED_KEYS):
         api.http.put(ACL, json=[RULE], headers=keyed(f"k{number}"))
     generation = put(api, **keyed("first")).json()["generation"]
-    assert generation == idempotency.KEPT + 2, "the oldest key was forgotten"
+    assert generation == idempotency.MAX_CACHED_KEYS + 2, "the oldest key was forgotten"
     problem(put(api, **keyed("x" * 256)), 400)
     problem(put(api, **keyed("")), 400)
-    later = idempotency.monotonic() + idempotency.SECONDS + 60
+    later = idempotency.monotonic() + idempotency.KEY_LIFETIME + 60
     monkeypatch.setattr(idempotency, "monotonic", lambda: later)
     assert put(api, **keyed("first")).json()["generation"] == generation + 1
 
 
 def test_a_key_does_not_lift_the_limit_of_a_body(api: Served) -> None:
-    content = (b"x" * 2**20 for _ in range(BODY_MAX // 2**20 + 1))
+    content = (b"x" * 2**20 for _ in range(MAX_BODY_BYTES // 2**20 + 1))
     assert problem(api.http.put("/topologies/pair", content=content, headers=keyed()), 413)

@@ -28,12 +28,12 @@ from vswitchctl.errors import Forbidden, InternalError, NotFound, Unreachable, U
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import to_part
-from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.acls import AclRuleView
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.topology import TopologyDocument
-from vswitchctl.pki.reloading import OfFiles
+from vswitchctl.pki.reloading import FileBackedCache
 from vswitchctl.pki.tokens import TokenService
 
 GONE = Unreachable("host 'hv3' does not answer at 192.0.2.3:6644: it is silent")
@@ -45,13 +45,13 @@ class Canned:
 
     apps: dict[str, httpx.Client | VswitchctlError]
     host: str = "hv1"
-    asked: list[tuple[str, Question]] = field(default_factory=list)
+    asked: list[tuple[str, PeerRequest]] = field(default_factory=list)
 
     def known(self) -> Mapping[str, StoredHost]:
         return {name: StoredHost(name, "0.1.0", f"{name}:6644", {"l": 3}) for name in (self.host, *self.apps)}
 
     def ask_all(
-        self, question: Question, hosts: Collection[str] | None = None
+        self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
         replies = {}
         for host in sorted(self.apps if hosts is None else hosts):
@@ -62,11 +62,11 @@ class Canned:
                 replies[host].set_exception(error)
         return replies
 
-    def ask(self, host: str, question: Question) -> Reply:
+    def ask(self, host: str, question: PeerRequest) -> Reply:
         answer = self.open(host, question)
         return Reply(io.BytesIO(answer.read()), None)
 
-    def open(self, host: str, question: Question) -> httpx.Response:
+    def open(self, host: str, question: PeerRequest) -> httpx.Response:
         self.asked.append((host, question))
         app = self.apps.get(host)
         if app is None:
@@ -190,7 +190,7 @@ class Unknown(Canned):
     """The intent database was never seen, so the other hosts are not known."""
 
     def ask_all(
-        self, question: Question, hosts: Collection[str] | None = None
+        self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
         raise Unreachable("the intent database is not reachable")
 
@@ -213,7 +213,7 @@ def test_files_that_change_are_used_once_they_are_good(tmp_path: Path) -> None:
         except (OSError, ValueError) as error:
             raise UserError(str(error)) from error
 
-    number = OfFiles(read, [file])
+    number = FileBackedCache(read, [file])
     with pytest.raises(UserError):
         number()
     heard = []

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.api.problems import RULE, problem
 from tests.support.api.served_api import DEADLINE, Served, document, topology
-from vswitchctl.api.http.limits import BODY_MAX
+from vswitchctl.api.http.limits import MAX_BODY_BYTES
 from vswitchctl.errors import (
     ApplyError,
     Conflict,
@@ -232,10 +232,10 @@ def test_unknown_addresses_and_methods_are_problems(api: Served) -> None:
 @pytest.mark.parametrize("chunked", [False, True])
 def test_a_body_beyond_the_limit_is_refused(api: Served, chunked: bool) -> None:
     chunk = b"x" * 2**20
-    count = BODY_MAX // len(chunk) + 1
+    count = MAX_BODY_BYTES // len(chunk) + 1
     content = (chunk for _ in range(count)) if chunked else chunk * count
     found = problem(api.http.post("/topologies:plan", content=content), 413)
-    assert str(BODY_MAX) in found.detail
+    assert str(MAX_BODY_BYTES) in found.detail
 
 
 def test_nouns_answer_lists(api: Served) -> None:

@@ -21,7 +21,7 @@ import pytest
 from tests.support.api.served_api import DEADLINE, document
 from tests.support.api.served_tls import ServedTls, served_tls
 from vswitchctl.api import problems
-from vswitchctl.api.http.limits import BODY_MAX, ApiLimits
+from vswitchctl.api.http.limits import MAX_BODY_BYTES, ApiLimits
 from vswitchctl.api.http.protocol import PeerCheckedProtocol
 from vswitchctl.errors import ApplyError, InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.views.common import Problem
@@ -173,8 +173,8 @@ CASES: dict[str, tuple[Bring, tuple[str, ...]]] = {
     "about:blank 404": (lambda world: world.http.get("/hots"), ("/api/v1/hots", "/openapi.json")),
     "about:blank 405": (lambda world: world.http.post("/hosts"), ("POST", "/api/v1/hosts", "GET")),
     "about:blank 413": (
-        lambda world: world.http.put("/topologies/pair", content=b" " * (BODY_MAX + 1)),
-        (f"longer than {BODY_MAX} bytes", "send each topology separately"),
+        lambda world: world.http.put("/topologies/pair", content=b" " * (MAX_BODY_BYTES + 1)),
+        (f"longer than {MAX_BODY_BYTES} bytes", "send each topology separately"),
     ),
     "about:blank 408": (_slow_body, ("did not arrive in time", "send the whole body before the timeout")),
     "about:blank 403": (_foreign_user, (f"user ID {os.geteuid()}", "sudo")),

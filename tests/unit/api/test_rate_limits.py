@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.api.served_api import document
 from tests.support.api.served_tls import served_tls
-from vswitchctl.api.http.limits import VIEWER_BODY_MAX, ApiLimits, Buckets, Slots, limits_of, site_of
+from vswitchctl.api.http.limits import MAX_VIEWER_BODY_BYTES, ApiLimits, Buckets, Slots, limits_of, site_of
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.settings import Settings
 
@@ -94,7 +94,7 @@ def test_slots_are_forgotten_with_their_last_holder() -> None:
 
 def test_a_viewers_body_is_short_and_an_operators_long() -> None:
     headers = {"Content-Type": "application/json"}
-    body = b" " * (VIEWER_BODY_MAX + 1) + b"{}"
+    body = b" " * (MAX_VIEWER_BODY_BYTES + 1) + b"{}"
     with served_tls() as api:
         for role, status in ((Role.VIEWER, 413), (Role.OPERATOR, 422)):
             with api.client(api.secret(role)) as http:

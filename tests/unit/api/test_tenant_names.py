@@ -8,7 +8,7 @@ from vswitchctl.api.tenant_names import own_endpoint
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.tenants import own
+from vswitchctl.topology.queries.tenants import extract_tenant_part
 
 TOPOLOGY = load_text("""
 name: site
@@ -19,7 +19,7 @@ nodes:
   a: {kind: vm, tenant: red, domain: web1, bridge: br0, interfaces: {"52:54:00:00:00:01": {network: web}}}
   b: {kind: vm, tenant: blue, domain: lab1, bridge: br0, interfaces: {"52:54:00:00:00:02": {network: lab}}}
 """).require()
-RED = {"site": own(TOPOLOGY, "red")}
+RED = {"site": extract_tenant_part(TOPOLOGY, "red")}
 
 
 @pytest.mark.parametrize("text", ["web/web1", "site/web/web1"])
@@ -55,7 +55,7 @@ nodes:
   br0: {kind: bridge}
   wan: {kind: uplink, interface: wan0, network: site-wan, bridge: br0}
 """).require()
-    document = own(topology, "red").document.model_dump_json()
+    document = extract_tenant_part(topology, "red").document.model_dump_json()
     assert "web/web1" in document
     assert "blue" not in document and "site-wan" not in document
     assert Topology.model_validate_json(document).routers["edge"].nat == "198.51.100.10"

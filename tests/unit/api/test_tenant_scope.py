@@ -21,14 +21,14 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.tenant_scope import Scopes, TenantScope
 from vswitchctl.errors import Forbidden, NotFound
-from vswitchctl.model.state.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.inventory import BridgeView, PortView
 from vswitchctl.model.views.tokens import tenant_name
 from vswitchctl.model.views.trace import FaultView, TraceView
-from vswitchctl.topology.queries.tenants import own
+from vswitchctl.topology.queries.tenants import extract_tenant_part
 from vswitchctl.topology.validate import validate
 
 
@@ -49,7 +49,7 @@ SHARED_TOPOLOGY = Topology.model_validate(SHARED)
 
 
 def test_own_entities() -> None:
-    mine = own(SHARED_TOPOLOGY, "red")
+    mine = extract_tenant_part(SHARED_TOPOLOGY, "red")
     assert mine is not None
     assert mine.entities == {
         "tenants/red", "networks/red-lan", "nodes/red1", "nodes/red2", "interfaces/red1:eth0",
@@ -57,11 +57,11 @@ def test_own_entities() -> None:
         "groups/red-clients", "routers/r", "qos/red-gold",
     }  # fmt: skip
     assert mine.bridges == {"br-a"}
-    assert own(SHARED_TOPOLOGY, "green") is None
+    assert extract_tenant_part(SHARED_TOPOLOGY, "green") is None
 
 
 def test_tenants_share_no_entity() -> None:
-    mine, theirs = own(SHARED_TOPOLOGY, "red"), own(SHARED_TOPOLOGY, "blue")
+    mine, theirs = extract_tenant_part(SHARED_TOPOLOGY, "red"), extract_tenant_part(SHARED_TOPOLOGY, "blue")
     assert mine is not None
     assert theirs is not None
     assert not mine.entities & theirs.entities
@@ -78,7 +78,7 @@ def test_a_linux_bridge_of_its_network_is_a_tenants_with_its_links() -> None:
         }
     )
     assert not validate(topology)
-    mine = own(topology, "red")
+    mine = extract_tenant_part(topology, "red")
     assert mine is not None
     assert {"nodes/lan0", "links/br-a--lan0"} <= mine.entities
 
@@ -258,7 +258,7 @@ def test_a_route_that_shows_tenants_no_part_of_their_own_is_refused(api: ServedT
             return (await http.get("/api/v1/later/first", headers=headers)).status_code
 
     assert asyncio.run(status({})) == 200
-    assert asyncio.run(status({FOR_TENANT: "red"})) == 403
+    assert asyncio.run(status({TENANT_HEADER: "red"})) == 403
 
 
 def test_a_view_without_an_owner_is_closed(api: ServedTls) -> None:

@@ -17,7 +17,7 @@ from fastapi import FastAPI
 from tests.support.api.command_line import COMMAND, CommandLine, Result, plain, read_all, terminal
 from tests.support.api.served_api import DEADLINE, Served, running, served_api, short_directory
 from vswitchctl.api.http.server import ApiServer
-from vswitchctl.cli.common.document import SENT_MAX, plan_file
+from vswitchctl.cli.common.document import MAX_YAML_BYTES, plan_file
 from vswitchctl.errors import Conflict, InvalidTopology, RetryableError
 from vswitchctl.topology.loading.marked_data import MAX_BYTES
 
@@ -364,10 +364,10 @@ def test_a_daemon_that_ends_during_a_wait(tmp_path: Path) -> None:
 
 
 def test_a_huge_file_is_refused_without_being_sent(tmp_path: Path) -> None:
-    assert SENT_MAX == MAX_BYTES
+    assert MAX_YAML_BYTES == MAX_BYTES
     huge = tmp_path / "huge.yaml"
     with huge.open("wb") as file:
-        file.truncate(SENT_MAX + 1)
+        file.truncate(MAX_YAML_BYTES + 1)
     client: Any = None
     with pytest.raises(InvalidTopology, match="several topologies of at most 16 MiB each"):
         plan_file(client, huge)

@@ -18,7 +18,7 @@ from vswitchctl.cli.main import app
 from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.guesses import GROUPS, LISTING_COMMANDS, translate
 from vswitchctl.errors import UserError
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 ROOT: Any = typer.main.get_command(app)
 
@@ -167,4 +167,4 @@ def test_a_dry_run_of_an_acl_changes_nothing(cli: CommandLine, api: Served) -> N
 
 def test_a_list_of_names_that_is_cut_off_says_so() -> None:
     names = [f"web{number}:eth0" for number in range(12)]
-    assert one_of("zzz", names, "the endpoints are").endswith("web7:eth0 and 4 more")
+    assert suggest_name("zzz", names, "the endpoints are").endswith("web7:eth0 and 4 more")

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from vswitchctl.cluster.backup import Upkeep
+from vswitchctl.cluster.backup import DatabaseMaintenance
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.errors import Unreachable
 from vswitchctl.settings import Settings
 
 COMMANDS: dict[str, Callable[[Settings], object]] = {
     "status": lambda settings: Cluster(settings).status(),
-    "backup": lambda settings: Upkeep(settings).backup(settings.state_dir / "copy.db"),
-    "restore": lambda settings: Upkeep(settings).restore(settings.state_dir / "copy.db"),
-    "compact": lambda settings: Upkeep(settings).compact(),
-    "upgrade": lambda settings: Upkeep(settings).upgrade(),
+    "backup": lambda settings: DatabaseMaintenance(settings).backup(settings.state_dir / "copy.db"),
+    "restore": lambda settings: DatabaseMaintenance(settings).restore(settings.state_dir / "copy.db"),
+    "compact": lambda settings: DatabaseMaintenance(settings).compact(),
+    "upgrade": lambda settings: DatabaseMaintenance(settings).upgrade(),
 }
 
 

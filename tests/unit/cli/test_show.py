@@ -23,7 +23,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import Blockage, HealthView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.vms import NicView, VmView
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, strip_prefix_length
 from vswitchctl.topology.load import load_text
 
 MAC = "52:54:00:00:00:01"
@@ -168,9 +168,13 @@ def test_the_allocator_can_assign_exactly_the_free_addresses() -> None:
     free = {view.subnet: view.free for view in subnet_views(stored, route_views(stored), nat_views(stored))}
     for network in topology.networks:
         pool = NetworkPools(topology, network, NamedAddresses(topology)).pools[0]
-        used = {bare(address) for interface in topology.endpoints().values() for address in interface.ip}
+        used = {
+            strip_prefix_length(address)
+            for interface in topology.endpoints().values()
+            for address in interface.ip
+        }
         for _ in range(free[str(pool.subnet)]):
-            used.add(bare(pool.free(MAC, used)))
+            used.add(strip_prefix_length(pool.free(MAC, used)))
         with pytest.raises(Conflict):
             pool.free(MAC, used)
 

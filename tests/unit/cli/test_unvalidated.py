@@ -18,7 +18,7 @@ import yaml
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, topology
-from vswitchctl.cli.apply import _watch
+from vswitchctl.cli.apply import _show_progress
 from vswitchctl.cli.common.client import Client
 from vswitchctl.cli.common.context import FREE_TEXT_SETTINGS, Invocation, _socket_without_validation
 from vswitchctl.cli.common.output import console
@@ -63,7 +63,7 @@ def test_a_terminal_shows_how_far_other_hosts_are(
     host = {"host": "hv2", "state": "running", "reason": ""}
     operation = {"id": "1", "topology": "web", "kind": "apply", "generation": 1, "state": "running"}
     seen = read({**operation, "step": "", "done": 0, "total": 0, "hosts": [JsonObject(host)]})
-    assert _watch(iter([seen]), seen) is seen
+    assert _show_progress(iter([seen]), seen) is seen
 
 
 @pytest.mark.parametrize("warning", ["a text", "a\ttab", "wide 漢字", "bell \a"])

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from vswitchctl.cluster.own_member import LOOK_SECONDS, RETRY_SECONDS, OwnMember
+from vswitchctl.cluster.own_member import CHECK_INTERVAL, RETRY_INTERVAL, LocalMemberMonitor
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.database import ClusterView, MemberView
 
@@ -53,16 +53,16 @@ def view(**changed: object) -> ClusterView:
     ],
 )
 def test_a_host_tells_the_faults_of_its_own_member_alone(changed: dict[str, object], said: str) -> None:
-    own = OwnMember(Member(view(**changed)))
-    assert own.look() == LOOK_SECONDS
+    own = LocalMemberMonitor(Member(view(**changed)))
+    assert own.look() == CHECK_INTERVAL
     assert len(own.problems()) == bool(said)
     assert said in "".join(own.problems())
 
 
 def test_a_member_whose_server_does_not_run_is_named_until_it_does() -> None:
     member = Member(Unreachable("no server starts with the log of this host's member", "join anew"))
-    own = OwnMember(member)
-    assert own.look() == RETRY_SECONDS
+    own = LocalMemberMonitor(member)
+    assert own.look() == RETRY_INTERVAL
     assert own.problems() == ("no server starts with the log of this host's member",)
     member.view = view()
     own.look()
@@ -70,6 +70,6 @@ def test_a_member_whose_server_does_not_run_is_named_until_it_does() -> None:
 
 
 def test_a_host_without_a_member_asks_no_other() -> None:
-    own = OwnMember(Member(AssertionError("asked"), here=False))
+    own = LocalMemberMonitor(Member(AssertionError("asked"), here=False))
     own.look()
     assert own.problems() == ()

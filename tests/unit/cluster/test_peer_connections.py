@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import httpx
 import pytest
 
-from vswitchctl.cluster.peers import BRIEF, DEAD_SECONDS, Transport
+from vswitchctl.cluster.peers import DEAD_HOST_TIMEOUT, MAX_SMALL_BODY_BYTES, Transport
 
 TIME_SCALE = "VSWITCHCTL_TIME_SCALE"
 
@@ -36,7 +36,10 @@ def url() -> Iterator[str]:
         thread.join()
 
 
-@pytest.mark.parametrize(("length", "seconds"), [(0, DEAD_SECONDS), (BRIEF, DEAD_SECONDS), (BRIEF + 1, 0)])
+@pytest.mark.parametrize(
+    ("length", "seconds"),
+    [(0, DEAD_HOST_TIMEOUT), (MAX_SMALL_BODY_BYTES, DEAD_HOST_TIMEOUT), (MAX_SMALL_BODY_BYTES + 1, 0)],
+)
 def test_a_long_body_may_wait_until_a_busy_daemon_reads_it(url: str, length: int, seconds: float) -> None:
     """The kernel would end a watched connection where the other daemon reads nothing for so long."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

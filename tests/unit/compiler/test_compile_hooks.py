@@ -11,7 +11,7 @@ import pytest
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler import feature_hooks
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, provisional
+from vswitchctl.compiler.compile import TopologyCompiler, compile_topology, with_placeholder_ofports
 from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
@@ -55,7 +55,10 @@ class RecordingApp:
 
 
 def compile_each(app: RecordingApp, *versions: Stored) -> None:
-    compiler, facts = TopologyCompiler([app]), provisional(compile_topology(site(), Facts(), ()), Facts())
+    compiler, facts = (
+        TopologyCompiler([app]),
+        with_placeholder_ofports(compile_topology(site(), Facts(), ()), Facts()),
+    )
     for stored in versions:
         compiler.compile(stored, facts)
 

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 from tests.support.paths import ROOT
 from tests.support.simulation.policies import document, policy
-from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topology, provisional
+from vswitchctl.compiler.compile import Compiler, TopologyCompiler, compile_topology, with_placeholder_ofports
 from vswitchctl.compiler.flows import FlowCompiler
 from vswitchctl.compiler.switch_ports import switch_ports
 from vswitchctl.errors import InternalError
@@ -50,7 +50,7 @@ def stored(topology: Topology, generation: int = 1) -> Stored:
 
 def numbered(topology: Topology) -> Facts:
     first = compile_topology(stored(topology), Facts(), load_apps())
-    return provisional(first, Facts())
+    return with_placeholder_ofports(first, Facts())
 
 
 def some_numbered(random: Random, topology: Topology, facts: Facts) -> Facts:
@@ -459,7 +459,7 @@ def bridges_of(file: Path) -> list[Switch]:
     zones, meters = allocate_zones(topology, {}, ()), allocate_meters(topology, {})
     whole = Stored(topology, 1, allocate_tags(topology, {}), zones=zones, meters=meters)
     taking = Taking()
-    facts = provisional(compile_topology(whole, Facts(), [Plain()]), Facts())
+    facts = with_placeholder_ofports(compile_topology(whole, Facts(), [Plain()]), Facts())
     compile_topology(whole, facts, [taking])
     return taking.switches
 

@@ -13,7 +13,7 @@ from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.errors import Conflict
-from vswitchctl.model.state.bridge_port import PortVlan, port_vlans, port_words
+from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings, port_vlans
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains, VmFacts
 from vswitchctl.model.state.resources import (
     Facts,
@@ -25,7 +25,11 @@ from vswitchctl.model.state.resources import (
     TapSpec,
 )
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.vm_protection import limits_left_off, machine_warnings, refuse_lost_protection
+from vswitchctl.planning.vm_protection import (
+    lost_limit_warnings,
+    refuse_lost_protection,
+    vm_protection_warnings,
+)
 
 MAC = "52:54:00:aa:00:01"
 LINK = Owner("t", f"links/br-a--db:{MAC}")
@@ -90,7 +94,7 @@ def test_protection_that_would_end_is_refused_until_it_is_declared(
     assert f"interfaces/db:{MAC}" in str(refused.value)
     assert said in str(refused.value)
     refuse_lost_protection(topology(**declared), None, vms)
-    assert not list(machine_warnings(topology(**declared), vms))
+    assert not list(vm_protection_warnings(topology(**declared), vms))
     if active:  # the pass says the same of a document that was stored on another host
         wiring = compile_wiring(topology(), Facts(vms=vms))
         reason = str(refused.value.message).removeprefix(f"interfaces/db:{MAC}: ")
@@ -100,7 +104,7 @@ def test_protection_that_would_end_is_refused_until_it_is_declared(
         assert compile_wiring(topology(**declared), Facts(vms=vms)).netlink.taps.keys() == {"vnet0"}
     # Who has plugged it already can still change the rest, and is told.
     refuse_lost_protection(topology(), topology(), vms)
-    assert said in "".join(machine_warnings(topology(), vms))
+    assert said in "".join(vm_protection_warnings(topology(), vms))
 
 
 def test_a_limit_on_the_other_way_replaces_none() -> None:
@@ -113,11 +117,11 @@ def test_a_limit_on_the_other_way_replaces_none() -> None:
 def test_a_plan_that_releases_a_nic_names_the_limit_that_stays_off() -> None:
     """libvirt sets it when the guest starts, and Open vSwitch has removed it."""
     vms = facts("<bandwidth><outbound average='1000'/></bandwidth>", {"vnet0": TapSpec(LINK, "virbr0")})
-    (said,) = limits_left_off({"vnet0", "vnet1"}, vms)
+    (said,) = lost_limit_warnings({"vnet0", "vnet1"}, vms)
     assert said.endswith(f"virsh domiftune db {MAC} --live --outbound 1000")
-    assert not list(limits_left_off({"vnet1"}, vms))
+    assert not list(lost_limit_warnings({"vnet1"}, vms))
     vms = facts("<bandwidth><inbound average='1000'/></bandwidth>", {"vnet0": TapSpec(LINK, "virbr0")})
-    assert not list(limits_left_off({"vnet0"}, vms))
+    assert not list(lost_limit_warnings({"vnet0"}, vms))
 
 
 def test_a_nic_that_gets_a_filter_later_says_so() -> None:
@@ -157,7 +161,7 @@ def test_vlans_of_a_port(vlan: str, words: str) -> None:
     nic = f"<interface type='bridge'><mac address='{MAC}'/>{vlan}</interface>"
     text = f"<domain><devices>{nic}</devices></domain>"
     assert xml.interfaces(text).found[0].port == words
-    assert port_words(port_vlans(words), isolated=False) == words
+    assert format_port_settings(port_vlans(words), isolated=False) == words
 
 
 def test_requests_as_pyroute2_reads_them() -> None:
@@ -175,7 +179,8 @@ def test_requests_as_pyroute2_reads_them() -> None:
 
 
 def test_a_port_that_stays_in_vlan_1_keeps_it() -> None:
-    assert [part for _, part in port_settings(7, port_words([PortVlan(1), PortVlan(5)], isolated=False))] == [
+    two_vlans = format_port_settings([PortVlan(1), PortVlan(5)], isolated=False)
+    assert [part for _, part in port_settings(7, two_vlans)] == [
         "VLAN 1", "VLAN 5",
     ]  # fmt: skip
 
@@ -184,7 +189,7 @@ def test_a_plan_names_a_domain_that_was_renamed() -> None:
     renamed = Domain("u", "db01", "u-1", "running", True, (DomainInterface(MAC, "bridge", "vnet0"),))
     empty = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), (), {})
     vms = vm_facts(ObservedDomains((renamed,)), ObservedNetlink(NetlinkState(), {}, {}, {}), empty)
-    (warning,) = machine_warnings(topology(), vms)
+    (warning,) = vm_protection_warnings(topology(), vms)
     assert warning.startswith(
         "nodes/db: there is no domain 'db' yet, but domain 'db01' has the declared MAC address"
     )

@@ -30,7 +30,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks
-from vswitchctl.reconcile.device_diff import cuts_off, lost_uplinks, plan_wiring
+from vswitchctl.reconcile.device_diff import disconnects_host, lost_uplinks, plan_wiring
 from vswitchctl.reconcile.host_state import HostState, HostUses
 
 OWNER = Owner("t", "nodes/br")
@@ -167,11 +167,11 @@ def test_an_uplink_stays_the_hosts_until_the_host_has_a_port_in_its_place() -> N
     ports = [change for change in changes if change.kind is Kind.PORT]
     assert len(ports) == 2
     for lacking in (devices(eth1=None), devices(eth1=None, eth1_host=None)):
-        assert all(cuts_off(change, wiring.netlink, lambda there=lacking: there) for change in ports)
+        assert all(disconnects_host(change, wiring.netlink, lambda there=lacking: there) for change in ports)
     made = devices(eth1=None, eth1_host=Owner("t", "nodes/wan"))
-    assert not any(cuts_off(change, wiring.netlink, lambda: made) for change in ports)
+    assert not any(disconnects_host(change, wiring.netlink, lambda: made) for change in ports)
     alone = compile_wiring(stored().topology, KERNEL).netlink
-    assert not any(cuts_off(change, alone, lambda: made) for change in ports)
+    assert not any(disconnects_host(change, alone, lambda: made) for change in ports)
 
 
 def test_the_host_gets_a_shared_uplink_back_after_a_boot() -> None:

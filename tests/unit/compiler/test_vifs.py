@@ -19,7 +19,7 @@ from tests.support.samples.observed_nics import (
     ovs,
     where,
 )
-from vswitchctl.compiler.vm_nic_facts import ENFORCEABLE, unexplained, vm_facts
+from vswitchctl.compiler.vm_nic_facts import BYPASS_REMEDY, find_tap_mismatches, vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
 from vswitchctl.model.state.resources import (
@@ -149,7 +149,7 @@ def test_policy_that_a_nic_bypasses_has_failed_unless_it_may(policy: dict[str, A
     facts = Facts(vms=VmFacts({KEY: Vif(status="bypasses", reason="a NIC of type 'user'")}))
     said = compile_wiring(interface_with(**policy), facts).remarks[NIC]
     assert said.status == "failed"
-    assert said.reason.endswith("cannot be enforced, because a NIC of type 'user'; " + ENFORCEABLE)
+    assert said.reason.endswith("cannot be enforced, because a NIC of type 'user'; " + BYPASS_REMEDY)
     for harmless in (interface_with(**policy, bypass=True), interface_with()):
         assert compile_wiring(harmless, facts).remarks[NIC].status == "bypasses"
 
@@ -243,6 +243,9 @@ def test_a_tap_that_no_domain_has_and_a_domain_whose_tap_is_gone_are_noticed() -
     running = domain(nic(), nic(mac="52:54:00:aa:00:02", type="user", device=""))
     ended = domain(nic(device="vnet1"), uuid="u-2", active=False)
     observed = ObservedDomains((running, ended))
-    assert unexplained(observed, netlink({"vnet0": ""})) == (frozenset(), frozenset())
-    assert unexplained(observed, netlink({"vnet0": "", "vnet1": ""})) == (frozenset({"vnet1"}), frozenset())
-    assert unexplained(observed, netlink({})) == (frozenset(), frozenset({"u-1"}))
+    assert find_tap_mismatches(observed, netlink({"vnet0": ""})) == (frozenset(), frozenset())
+    assert find_tap_mismatches(observed, netlink({"vnet0": "", "vnet1": ""})) == (
+        frozenset({"vnet1"}),
+        frozenset(),
+    )
+    assert find_tap_mismatches(observed, netlink({})) == (frozenset(), frozenset({"u-1"}))

@@ -22,7 +22,7 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import ofctl_text
 from vswitchctl.topology import dump_graphml, dump_json, dump_yaml
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.current_hosts import relocated
+from vswitchctl.topology.queries.current_hosts import apply_migrations
 from vswitchctl.topology.validate import validate
 
 NIC = "52:54:00:aa:00:09"
@@ -235,6 +235,6 @@ def test_it_migrates_with_its_guest() -> None:
     coming = compiled_with_ports(stored, facts)
     assert {key.bridge for key in coming.ovs.ports} == {"br-b"}
     assert len([spec for spec in coming.ovs.ports.values() if spec.type == "patch"]) == 2
-    there = relocated(stored, [Move("hv1", "t", "fw", 1, "hv2", "br-a")])
+    there = apply_migrations(stored, [Move("hv1", "t", "fw", 1, "hv2", "br-a")])
     assert (f"fw:{NIC}.101", "br-b") in {link.ends for link in there.topology.links}
     assert compiled_with_ports(there, facts).ovs.ports.keys() == coming.ovs.ports.keys()

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.daemon.main import _reconcile
+from vswitchctl.daemon.main import _run_reconcile_loop
 
 
 def crashing(stopping: bool) -> SimpleNamespace:
@@ -23,5 +23,5 @@ def test_a_crash_ends_the_process_unless_it_ends_anyway(
 ) -> None:
     ended: list[int] = []
     monkeypatch.setattr(os, "_exit", ended.append)
-    _reconcile(crashing(stopping))
+    _run_reconcile_loop(crashing(stopping))
     assert ended == codes

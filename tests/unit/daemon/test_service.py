@@ -19,11 +19,11 @@ def test_systemd_is_notified_when_the_daemon_is_ready(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, abstract: bool
 ) -> None:
     name = f"vswitchctl-test-{os.getpid()}"
-    monkeypatch.setenv(readiness.NOTIFY, f"@{name}" if abstract else str(tmp_path / "notify"))
+    monkeypatch.setenv(readiness.NOTIFY_SOCKET_VARIABLE, f"@{name}" if abstract else str(tmp_path / "notify"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(f"\0{name}" if abstract else str(tmp_path / "notify"))
         systemd.settimeout(5)
-        readiness.say_ready()
+        readiness.report_ready()
         assert systemd.recv(100) == b"READY=1"
 
 

@@ -10,7 +10,7 @@ import pytest
 from tests.support.paths import ROOT
 from vswitchctl.topology import load, load_text
 from vswitchctl.topology.formats.graph_source import DRAWING, ORDER
-from vswitchctl.topology.formats.yaml_source import trap
+from vswitchctl.topology.formats.yaml_source import describe_ambiguity
 from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_DEPTH, MAX_NODES
 
 REFERENCE = (ROOT / "docs/reference/topology.md").read_text()
@@ -42,7 +42,7 @@ def test_traps_it_names_are_traps() -> None:
     (table,) = re.findall(r"^\| unquoted value .*?^$", REFERENCE, re.MULTILINE | re.DOTALL)
     named = re.findall(r"`([^`]+)`", table)
     assert len(named) == 9
-    assert [text for text in named if trap(text) is None] == []
+    assert [text for text in named if describe_ambiguity(text) is None] == []
 
 
 def test_its_limits_are_the_code_s() -> None:

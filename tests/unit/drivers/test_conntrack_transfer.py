@@ -10,15 +10,15 @@ from openflow_apps.icmp_arp_tcp_replies import acknowledgements
 from tests.support.samples.connections import BACK, THERE
 from tests.support.simulation.reference import Packet
 from tests.support.traffic.packets import frame
-from vswitchctl.drivers.conntrack.packets import packets
+from vswitchctl.drivers.conntrack.packets import build_packets
 from vswitchctl.drivers.conntrack.select import (
     OPENING,
     UNCONFIRMED,
     Leaving,
+    count_unrenewed,
     fading,
-    missing,
+    find_missing_connections,
     select_transferable,
-    unrenewed,
 )
 from vswitchctl.model.state.conntrack import ASKED, CARRIED, ENDED, FROM_PORT, RENEWED, Connection, Ends
 from vswitchctl.pipeline.ip import read_ip
@@ -47,7 +47,7 @@ def test_a_connection_goes_as_it_was_opened_and_without_marks_of_its_journey() -
     again = select_transferable([line(mark=FROM_PORT | CARRIED), line("SYN_SENT,CLOSED", RENEWED, port=7)])
     assert again.connections[0] == Connection("tcp", BACK, THERE, mark=FROM_PORT)
     assert again.connections[1].mark == 0
-    assert unrenewed([line(mark=CARRIED), line(mark=RENEWED), line(mark=FROM_PORT)]) == 2
+    assert count_unrenewed([line(mark=CARRIED), line(mark=RENEWED), line(mark=FROM_PORT)]) == 2
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_only_what_changed_is_a_difference() -> None:
     assert {(one.original.source_port, one.mark) for one in change.connections} == {(3, ENDED), (5, 0)}
     assert [one.original.source_port for one in change.ended] == [2]
     assert (
-        missing(select_transferable(now).connections, before) == change.connections
+        find_missing_connections(select_transferable(now).connections, before) == change.connections
         or len(change.connections) == 2
     )
     assert change.left == {OPENING: 1}
@@ -147,7 +147,7 @@ def test_ends_that_do_not_go_together_are_left_behind() -> None:
         Connection("icmpv6", ping, ping),
         Connection("icmp", six, six),
     ]
-    told, left = packets(wrong, 1)
+    told, left = build_packets(wrong, 1)
     assert told == []
     assert left.total() == len(wrong)
 

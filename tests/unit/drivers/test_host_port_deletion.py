@@ -20,7 +20,9 @@ def test_an_ifindex_counts_only_in_its_namespace() -> None:
     work = Mock(host=Mock(contents={ROOT: root}), good=lambda _: ())
     inner = Mock(namespace="web", link=Mock(index=3))
     with patch.object(host_addresses, "_move") as move:
-        host_addresses.rescued(work, {Mock(namespace=ROOT, link=veth): None})
+        host_addresses.restore_host_addresses(work, {Mock(namespace=ROOT, link=veth): None})
         move.assert_not_called()
-        deleted = host_addresses.rescued(work, {Mock(namespace=ROOT, link=port): None, inner: None})
+        deleted = host_addresses.restore_host_addresses(
+            work, {Mock(namespace=ROOT, link=port): None, inner: None}
+        )
     assert list(deleted) == [inner]

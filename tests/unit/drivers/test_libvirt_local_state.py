@@ -9,7 +9,7 @@ import libvirt
 import pytest
 
 from tests.support.samples.libvirt_objects import HERE, Answers, domain
-from vswitchctl.drivers.libvirt.belongings import left_behind, refuse
+from vswitchctl.drivers.libvirt.belongings import find_local_items, refuse_unaccepted_losses
 from vswitchctl.drivers.libvirt.migrate import undefine
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError
@@ -48,12 +48,12 @@ def there(*secrets: str) -> Any:
     ],
 )  # fmt: skip
 def test_each_is_refused_until_it_is_accepted(devices: str, system: str, kind: Any, said: str) -> None:
-    left = left_behind(domain(devices, system or "<os/>"), there())
+    left = find_local_items(domain(devices, system or "<os/>"), there())
     with pytest.raises(UserError) as refused:
-        refuse("db", left, ())
+        refuse_unaccepted_losses("db", left, ())
     assert said in refused.value.message
     assert refused.value.remedy.endswith(f"--leave {kind}")
-    refuse("db", left, (kind,))
+    refuse_unaccepted_losses("db", left, (kind,))
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_each_is_refused_until_it_is_accepted(devices: str, system: str, kind: A
     ],
 )
 def test_what_its_new_host_has_too_is_no_loss(devices: str) -> None:
-    assert left_behind(domain(devices), there("s-1")) == ()
+    assert find_local_items(domain(devices), there("s-1")) == ()
 
 
 def test_what_has_to_end_first_is_refused_whatever_is_accepted() -> None:
@@ -76,13 +76,13 @@ def test_what_has_to_end_first_is_refused_whatever_is_accepted() -> None:
         ({"hasManagedSaveImage": True}, "virsh managedsave-remove db"),
     ):
         with pytest.raises(UserError) as refused:
-            left_behind(domain(**answers), there())
+            find_local_items(domain(**answers), there())
         assert remedy in refused.value.remedy
 
 
 def test_a_running_domain_loses_its_checkpoints_alone() -> None:
     running = domain("<hostdev/>", isActive=True, listAllCheckpoints=[Answers(getName="monday")])
-    assert [one.what for one in left_behind(running, there())] == ["checkpoint monday"]
+    assert [one.what for one in find_local_items(running, there())] == ["checkpoint monday"]
 
 
 def test_the_mount_that_a_path_is_on_says_whether_it_is_shared(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from vswitchctl.compiler.vm_nic_facts import vm_facts
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.drivers.libvirt import connection, reader_pool
 from vswitchctl.drivers.libvirt.domain_reader import is_incoming, read_domain
-from vswitchctl.drivers.libvirt.reader_pool import Readers
+from vswitchctl.drivers.libvirt.reader_pool import ReaderPool
 from vswitchctl.model.state.domains import Domain, ObservedDomains, VifKey
 from vswitchctl.model.state.resources import Facts, OvsPortSpec, PortKey, TapSpec, VifMarks
 
@@ -28,7 +28,7 @@ def test_what_hangs_delays_no_other_and_is_told_later() -> None:
             gate.wait()
         return key.upper()
 
-    readers = Readers("test", call, answered.set)
+    readers = ReaderPool("test", call, answered.set)
     try:
         answers, pending = readers.read(["hung", "a", "b"])
         assert (dict(answers), pending) == ({"a": "A", "b": "B"}, {"hung"})
@@ -46,7 +46,7 @@ def test_what_hangs_delays_no_other_and_is_told_later() -> None:
 def test_domains_that_hang_again_leave_a_reader_to_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """As with four whose QEMU hangs: libvirt gives each call up after 30 s, and then they are read again."""
     monkeypatch.setattr(reader_pool, "ANSWER_TIMEOUT", 0.01)
-    hung = [f"hung{number}" for number in range(reader_pool.READERS)]
+    hung = [f"hung{number}" for number in range(reader_pool.MAX_READERS)]
     gate, answered, known = threading.Event(), Queue[None](), set[str]()
 
     def call(key: str) -> str:
@@ -57,7 +57,7 @@ def test_domains_that_hang_again_leave_a_reader_to_the_others(monkeypatch: pytes
             time.sleep(0.02)
         return key.upper()
 
-    readers = Readers("test", call, lambda: answered.put(None))
+    readers = ReaderPool("test", call, lambda: answered.put(None))
     try:
         readers.read(hung)
         for _ in hung:
@@ -100,7 +100,7 @@ def test_an_answer_from_before_the_switch_over_does_not_take_it_back(monkeypatch
         monkeypatch.setattr(connection, "read_domain", read)
         watched.look_again([uuid])
         asked.get(timeout=10)
-        watched._life_event(None, watched.find(uuid), *connection._LEAVES, None)
+        watched._life_event(None, watched.find(uuid), *connection._PAUSED_FOR_MIGRATION, None)
         while states() != [("paused", "out")]:
             changed.get(timeout=10)
         gates.get().set()
@@ -135,7 +135,7 @@ def test_who_hands_a_domain_over_knows_first_that_it_stands_still(monkeypatch: p
             told.get()
         (uuid,) = watched.told.domains
         monkeypatch.setattr(connection, "read_domain", read)
-        watched._life_event(None, watched.find(uuid), *connection._LEAVES, None)
+        watched._life_event(None, watched.find(uuid), *connection._PAUSED_FOR_MIGRATION, None)
         assert told.get(timeout=10) == "leaving"
         assert watched.told.domains[uuid].migration == "out"
         assert told.empty()
@@ -238,7 +238,7 @@ def test_what_a_call_raises_is_raised_where_it_is_asked_for() -> None:
     def call(key: str) -> str:
         raise LookupError(key)
 
-    readers = Readers("test", call, lambda: None)
+    readers = ReaderPool("test", call, lambda: None)
     try:
         with pytest.raises(LookupError, match="a"):
             readers.read(["a"])

@@ -86,8 +86,8 @@ def test_a_network_is_what_it_came_down_to(source: str, kind: str) -> None:
             "cannot read the XML from libvirt: the document declares a DOCTYPE",
         ),
         (
-            " " * (xml.MAX_XML + 1),
-            f"cannot read the XML from libvirt: the document is longer than {xml.MAX_XML} characters",
+            " " * (xml.MAX_XML_LENGTH + 1),
+            f"cannot read the XML from libvirt: the document is longer than {xml.MAX_XML_LENGTH} characters",
         ),
         (
             "<d>\0</d>",

@@ -9,10 +9,10 @@ import pytest
 from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink.host import Contents
-from vswitchctl.drivers.netlink.link_events import concerns
+from vswitchctl.drivers.netlink.link_events import is_relevant_event
 from vswitchctl.drivers.netlink.message import IFLA, LO_INDEX, address, attribute, route
 from vswitchctl.drivers.netlink.parse import Link
-from vswitchctl.drivers.netlink.reader import Assembler, LinkPlace, are_peers
+from vswitchctl.drivers.netlink.reader import Assembler, LocatedLink, are_peers
 from vswitchctl.model.state.resources import ROOT, NamespaceSpec, Owner, RouteSpec, VethEnd, VethSpec
 
 NODE, LINK = Owner("t", "nodes/web"), Owner("t", "links/web:eth0--br-a")
@@ -102,10 +102,10 @@ def test_a_name_that_a_crash_left_without_its_namespace() -> None:
 
 
 def test_peers_within_one_namespace_and_across() -> None:
-    a = LinkPlace(ROOT, link(5, "a", "veth", peer=6))
-    b = LinkPlace(ROOT, link(6, "b", "veth", peer=5))
+    a = LocatedLink(ROOT, link(5, "a", "veth", peer=6))
+    b = LocatedLink(ROOT, link(6, "b", "veth", peer=5))
     assert are_peers(a, b, {ROOT: contents()})
-    far = LinkPlace("web", link(6, "b", "veth", peer=5, peer_nsid=0))
+    far = LocatedLink("web", link(6, "b", "veth", peer=5, peer_nsid=0))
     assert not are_peers(a, far, {ROOT: contents(), "web": INSIDE}), "a's is in its own namespace"
 
 
@@ -155,5 +155,5 @@ def link_event(index: int, name: str, family: int = 0) -> bytes:
     ],
 )
 def test_an_event_that_concerns_us(kind: int, body: bytes, expected: bool) -> None:
-    assert concerns(VIEW, kind, body) is expected
-    assert concerns(None, kind, body), "before the first read everything does"
+    assert is_relevant_event(VIEW, kind, body) is expected
+    assert is_relevant_event(None, kind, body), "before the first read everything does"

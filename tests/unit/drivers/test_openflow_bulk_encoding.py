@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.drivers.openflow.channel import drifted
+from vswitchctl.drivers.openflow.channel import reports_drift
 from vswitchctl.drivers.openflow.observed import (
     FlowDump,
     MalformedReplyError,
@@ -17,7 +17,7 @@ from vswitchctl.drivers.openflow.observed import (
     add_counts,
     parse_flow_stats,
 )
-from vswitchctl.drivers.openflow.program import Mod, by_shape, error_text, flow_mods, message_length
+from vswitchctl.drivers.openflow.program import Mod, error_text, flow_mods, message_length, sort_by_shape
 from vswitchctl.pipeline.cookies import MAGIC
 
 MATCH = st.binary(min_size=0, max_size=40)
@@ -47,7 +47,7 @@ def flow_mod(mod: Mod, xid: int, bundle: int | None) -> bytes:
 
 @given(st.lists(MOD, max_size=60, unique_by=lambda mod: mod[0]), st.none() | st.integers(0, 0xFFFFFFFF))
 def test_buffers_hold_each_flow_mod_in_turn(mods: list[Mod], bundle: int | None) -> None:
-    ordered = by_shape(mods)
+    ordered = sort_by_shape(mods)
     assert sorted(ordered, key=repr) == sorted(mods, key=repr)
     sent = b"".join(flow_mods(ordered, 7, bundle))
     assert sent == b"".join(flow_mod(mod, 7 + number, bundle) for number, mod in enumerate(ordered))
@@ -60,7 +60,7 @@ def test_the_length_is_told_before(mod: Mod) -> None:
 
 def test_deletes_come_after_adds() -> None:
     delete, add = (bytes(3), None), (bytes(40), bytes(14))
-    assert by_shape([delete, add]) == [add, delete]
+    assert sort_by_shape([delete, add]) == [add, delete]
 
 
 def stats(mod: Mod) -> bytes:
@@ -139,7 +139,7 @@ def update(event: int, table: int = 80, length: int = 24) -> bytes:
     ],
 )
 def test_drift(updates: bytes, changed: bool) -> None:
-    assert drifted(updates) is changed
+    assert reports_drift(updates) is changed
 
 
 def test_errors_are_told_in_the_words_of_the_standard() -> None:

@@ -5,7 +5,13 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.drivers.openflow.dump_portions import ALL_TABLES, MOST_BITS, PORTION, Portion, portions
+from vswitchctl.drivers.openflow.dump_portions import (
+    ALL_TABLES,
+    MAX_PORTION_FLOWS,
+    MAX_SPLIT_BITS,
+    Portion,
+    portions,
+)
 
 TABLES = st.integers(0, 254)
 COOKIES = st.integers(0, 2**64 - 1)
@@ -22,7 +28,7 @@ def test_every_flow_is_in_one_portion(counts: dict[int, int], cookie: int, data:
 
 
 def test_a_small_bridge_is_one_request_and_a_large_table_many() -> None:
-    assert portions({}) == portions({0: PORTION - 1, 9: 1}) == [Portion()]
-    assert len(portions({0: 1, 9: PORTION})) == 1 + 2
+    assert portions({}) == portions({0: MAX_PORTION_FLOWS - 1, 9: 1}) == [Portion()]
+    assert len(portions({0: 1, 9: MAX_PORTION_FLOWS})) == 1 + 2
     assert len(portions({9: 100_000})) == 32
-    assert len(portions({9: 10_000_000})) == 1 << MOST_BITS
+    assert len(portions({9: 10_000_000})) == 1 << MAX_SPLIT_BITS

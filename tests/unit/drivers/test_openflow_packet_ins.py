@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vswitchctl.drivers.openflow.packets import (
-    WAITING,
+    MAX_QUEUED_PACKET_INS,
     PacketIns,
     is_packet_in,
     packet_out,
@@ -92,20 +92,20 @@ def test_what_is_too_much_pushes_out_the_oldest() -> None:
         entered.set()
         assert go_on.wait(SECONDS)
         seen.append(int(packet.data))
-        if seen[-1] == WAITING + 5:
+        if seen[-1] == MAX_QUEUED_PACKET_INS + 5:
             done.set()
         return []
 
     packets = PacketIns(handle, lambda bridge, message: None)
     packets.put("br0", packet_in(b"0"))
     assert entered.wait(SECONDS)
-    for number in range(1, WAITING + 6):
+    for number in range(1, MAX_QUEUED_PACKET_INS + 6):
         packets.put("br0", packet_in(b"%d" % number))
     go_on.set()
     assert done.wait(SECONDS)
     packets.close()
     assert packets.dropped == 5
-    assert seen == [0, *range(6, WAITING + 6)]
+    assert seen == [0, *range(6, MAX_QUEUED_PACKET_INS + 6)]
 
 
 def test_one_that_cannot_be_answered_ends_nothing() -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from vswitchctl.drivers.ovsdb import place as ovs_place
-from vswitchctl.drivers.ovsdb.place import OvsPlace, start_remedy
+from vswitchctl.drivers.ovsdb.place import OvsLocator, start_remedy
 from vswitchctl.settings import Settings
 
 
@@ -53,7 +53,7 @@ def listening(path: Path) -> socket.socket:
 
 def test_the_first_open_vswitch_that_answers_is_kept(short_tmp: Path) -> None:
     system = short_tmp / "system"
-    place = OvsPlace(Settings(run_dir=short_tmp, system_ovs_rundir=system))
+    place = OvsLocator(Settings(run_dir=short_tmp, system_ovs_rundir=system))
     private = short_tmp / "ovs"
     assert place.rundir() == private
     with listening(system / "db.sock"):
@@ -63,6 +63,6 @@ def test_the_first_open_vswitch_that_answers_is_kept(short_tmp: Path) -> None:
 
 
 def test_a_remote_that_is_set_is_never_looked_for(short_tmp: Path) -> None:
-    place = OvsPlace(Settings(run_dir=short_tmp, ovs_remote="unix:/srv/ovs/db.sock"))
+    place = OvsLocator(Settings(run_dir=short_tmp, ovs_remote="unix:/srv/ovs/db.sock"))
     with listening(short_tmp / "ovs" / "db.sock"):
         assert place.remote() == "unix:/srv/ovs/db.sock"

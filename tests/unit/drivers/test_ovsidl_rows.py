@@ -11,7 +11,7 @@ import pytest
 from ovs.db import idl
 
 from vswitchctl.drivers.ovsdb.replica_schema import idl_schema
-from vswitchctl.drivers.ovsidl.rows import LARGE, QuickParser, QuickRow, read_columns
+from vswitchctl.drivers.ovsidl.rows import MAX_EAGER_SET_SIZE, QuickParser, QuickRow, read_columns
 
 OWN = QuickRow.__mro__[1]
 """ovs' own row, whatever this process uses."""
@@ -191,7 +191,7 @@ def test_a_new_row_is_a_change_also_where_it_has_nothing_but_defaults(quick_rows
         ("interfaces", ["set", [["uuid", 5]]]),
         ("interfaces", {"uuid": UPLINK}),
         ("trunks", ["set", [[]]]),
-        ("trunks", ["set", [[]] * (LARGE + 1)]),
+        ("trunks", ["set", [[]] * (MAX_EAGER_SET_SIZE + 1)]),
         ("tag", float("inf")),
         ("tag", "x" * 10_000),
         ("x" * 10_000, 1),
@@ -218,7 +218,7 @@ def test_what_is_no_row_ends_the_connection(quick_rows: Callable[[], None]) -> N
 @pytest.mark.parametrize("modified", [False, True])
 def test_a_large_set_is_read_when_it_is_asked_for(modified: bool, quick_rows: Callable[[], None]) -> None:
     quick_rows()
-    tags = list(range(LARGE + 1))
+    tags = list(range(MAX_EAGER_SET_SIZE + 1))
     quick = replica(Quick, {"Port": {PORT: {"initial": {"name": "eth0", "trunks": ["set", tags]}}}})
     row = quick.tables["Port"].rows[UUID(PORT)]
     assert row.name == "eth0"

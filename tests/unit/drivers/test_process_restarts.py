@@ -7,8 +7,8 @@ from pathlib import Path
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.processes.restart_backoff import MAX_BACKOFF, backoff
-from vswitchctl.drivers.processes.restart_log import KEPT, RestartLog
-from vswitchctl.model.state.restarts import LATELY_SECONDS, Restart, restart_problems
+from vswitchctl.drivers.processes.restart_log import MAX_RECORDED_RESTARTS, RestartLog
+from vswitchctl.model.state.restarts import RESTART_WINDOW_SECONDS, Restart, restart_problems
 from vswitchctl.reconcile.passes import Pass, PassChanges
 
 NOW = 1e9
@@ -30,7 +30,7 @@ def test_the_first_start_waits_for_nothing_and_none_for_long() -> None:
 
 def test_a_server_that_ends_now_and_then_is_no_fault() -> None:
     assert restart_problems(restarts(20, 10), NOW) == {}
-    assert restart_problems(restarts(LATELY_SECONDS + 1, 20, 10), NOW) == {}
+    assert restart_problems(restarts(RESTART_WINDOW_SECONDS + 1, 20, 10), NOW) == {}
     ((text, log),) = restart_problems(restarts(30, 20, 10), NOW).values()
     assert "keeps exiting: 3 restarts in 10 minutes" in text and log == "/s/log"
 
@@ -45,9 +45,9 @@ def test_a_server_that_does_not_start_is_a_fault_until_it_does() -> None:
 def test_the_last_restarts_are_kept(tmp_path: Path) -> None:
     log = RestartLog(tmp_path)
     assert log.read() == ()
-    for _ in range(KEPT + 5):
+    for _ in range(MAX_RECORDED_RESTARTS + 5):
         log.add("intent", tmp_path / "intent.log")
-    assert [restart.number for restart in log.read()] == list(range(6, KEPT + 6))
+    assert [restart.number for restart in log.read()] == list(range(6, MAX_RECORDED_RESTARTS + 6))
 
 
 def test_a_file_that_cannot_be_used_keeps_no_server_from_its_start(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from tests.support.simulation.policies import document, policy
 from vswitchctl.intent.allocation import allocate_rules, allocate_tags, allocate_zones
 from vswitchctl.intent.changed_rows import edit_rows
 from vswitchctl.intent.device_claims import Claims
-from vswitchctl.intent.history import difference, form_of, forms_of, summary
+from vswitchctl.intent.history import create_patch, form_of, forms_of, summary
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Part, to_part
 from vswitchctl.model.state.intent import Stored
@@ -69,5 +69,5 @@ def test_rows_and_history_are_those_of_the_whole(seed: int) -> None:
 
     old, new = form_of(stored.topology, stored.sources), form_of(edited, sources)
     few_old, few_new = forms_of(change, stored, edited)
-    assert difference(few_new, few_old) == difference(new, old)
+    assert create_patch(few_new, few_old) == create_patch(new, old)
     assert summary(few_old, few_new) == summary(old, new)

@@ -6,7 +6,7 @@ import pytest
 
 from vswitchctl.errors import Conflict, InvalidTopology
 from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.changed_rows import check_texts
+from vswitchctl.intent.changed_rows import check_storable_strings
 from vswitchctl.intent.device_claims import Claims, check_claims
 from vswitchctl.intent.rows import Part, to_part
 from vswitchctl.model.topology import Topology
@@ -86,14 +86,14 @@ def test_a_device_taken_twice_by_one_topology() -> None:
 @pytest.mark.parametrize("character", ["\0", "\ud800", "\udfff"])
 def test_a_text_that_cannot_be_stored(character: str) -> None:
     part = stored(topology("one", br=BRIDGE))
-    check_texts(part)
+    check_storable_strings(part)
     part.parts["bridges"]["br", 0].columns["description"] = f"a{character}b"
     with pytest.raises(InvalidTopology, match=r"Bridge 'br': the field 'description' contains the character"):
-        check_texts(part)
+        check_storable_strings(part)
 
 
 def test_a_list_with_a_text_that_cannot_be_stored() -> None:
     part = stored(topology("one", br=BRIDGE))
     part.parts["networks"]["n", 0].columns["subnets"] = {0: "a\0"}
     with pytest.raises(InvalidTopology, match="Network 'n'"):
-        check_texts(part)
+        check_storable_strings(part)

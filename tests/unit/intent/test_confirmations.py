@@ -12,7 +12,7 @@ from tests.support.database.clients import policy_write
 from tests.support.simulation.compiled import allocated
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import Part, place_rules, to_part
+from vswitchctl.intent.rows import Part, set_rule_numbers, to_part
 from vswitchctl.intent.tables import CONFIRMATION, MEMBER
 from vswitchctl.intent.write_command import DocumentWrite, WriteCommand
 from vswitchctl.model.document.acl import Rule
@@ -93,6 +93,6 @@ def test_what_another_client_wrote_first_is_not_taken_for_its_own() -> None:
     assert command.row == replica.part("trial").row
     overtaken: Any = Replica(trial("br-a").model_copy(update={"acls": {"web": rules}}))
     replica._part = overtaken.part("trial")
-    place_rules(replica._part.parts["acls"]["web", 0], (1,))
+    set_rule_numbers(replica._part.parts["acls"]["web", 0], (1,))
     command.run_idl(TRANSACTION)
     assert command.row is None

@@ -12,17 +12,17 @@ from tests.support.simulation.strategies import topologies
 from vswitchctl.intent.history import (
     NOUNS,
     Patch,
-    difference,
+    adapt_patch_to_sources,
+    apply_patch,
+    create_patch,
+    decode_patch,
     document_of,
+    encode_patch,
     entity_summary,
     form_of,
     forms_of,
-    packed,
-    patched,
     summary,
-    undo_of_move,
     undo_patch,
-    unpacked,
 )
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
@@ -46,8 +46,8 @@ def rich(**changes: Any) -> Topology:
 
 def there_and_back(before: Topology, after: Topology) -> None:
     new = form_of(after, {})
-    back = unpacked(packed(difference(new, form_of(before, SOURCES))))
-    topology, sources = document_of(patched(new, back))
+    back = decode_patch(encode_patch(create_patch(new, form_of(before, SOURCES))))
+    topology, sources = document_of(apply_patch(new, back))
     assert topology == before
     assert names_in_order(topology) == names_in_order(before)
     assert sources == SOURCES
@@ -78,7 +78,7 @@ def test_the_order_of_names_comes_back(random: Any) -> None:
 def test_what_did_not_change_is_not_in_the_patch() -> None:
     nodes = RICH["nodes"] | {"aa": {"kind": "bridge", "description": "new"}}
     after = form_of(rich(nodes=nodes, links=RICH["links"][1:]), {})
-    assert difference(after, form_of(rich(), {})) == {
+    assert create_patch(after, form_of(rich(), {})) == {
         "merge": {
             "topology": {
                 "nodes": {"aa": {"description": None}},
@@ -97,13 +97,13 @@ def test_what_did_not_change_is_not_in_the_patch() -> None:
         },
         "order": {"topology/links": ["aa--zz 0", "web1:eth1--zz 0", "aa--zz 1", "aa--zz 2"]},
     }
-    assert difference(after, after) == {"merge": {}}
+    assert create_patch(after, after) == {"merge": {}}
 
 
 def test_to_nothing_and_from_nothing() -> None:
     form = form_of(rich(), SOURCES)
-    assert patched({}, difference({}, form)) == form
-    assert patched(form, difference(form, {})) == {}
+    assert apply_patch({}, create_patch({}, form)) == form
+    assert apply_patch(form, create_patch(form, {})) == {}
 
 
 RULES = (Rule.model_validate({"direction": "in", "action": "deny"}),)
@@ -141,12 +141,12 @@ def test_a_change_of_policy_is_undone_at_its_own_cost() -> None:
     for change in CHANGES:
         after = changed(before, change)
         back = undo_of(change, before)
-        form = patched(form_of(after.topology, after.sources), back)
+        form = apply_patch(form_of(after.topology, after.sources), back)
         topology, sources = document_of(form)
         assert (topology, sources) == (before.topology, before.sources), change
         assert names_in_order(topology) == names_in_order(before.topology)
         assert set(back["merge"].get("topology", {})) == {change.section}
-        assert len(packed(back)) < 600
+        assert len(encode_patch(back)) < 600
 
 
 def test_an_entity_that_moves_to_another_line_has_its_former_one_in_the_generation_before() -> None:
@@ -155,8 +155,8 @@ def test_an_entity_that_moves_to_another_line_has_its_former_one_in_the_generati
     after = changed(before, first)
     moved = PolicyChange("acls", "web", RULES, "web.yaml:9")
     again = changed(after, moved)
-    back = undo_of_move(undo_of(first, before), policy_change_set(after.topology, moved), after)
-    form = patched(form_of(again.topology, again.sources), back)
+    back = adapt_patch_to_sources(undo_of(first, before), policy_change_set(after.topology, moved), after)
+    form = apply_patch(form_of(again.topology, again.sources), back)
     assert document_of(form) == (before.topology, before.sources)
 
 

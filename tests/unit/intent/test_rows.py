@@ -20,16 +20,16 @@ from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocat
 from vswitchctl.intent.extra_keys import keys_without_column
 from vswitchctl.intent.operations import operations
 from vswitchctl.intent.row_decoding import to_stored
-from vswitchctl.intent.rows import UPLINKS, Part, positions, to_part
+from vswitchctl.intent.rows import UPLINKS, Part, allocate_positions, to_part
 from vswitchctl.intent.server import DATABASE, schema_path
 from vswitchctl.intent.tables import (
     ARRIVAL,
-    ASIDE,
     CLAIM,
     CLAIMS,
     FAILED_TUNNEL,
     MEMBER,
     MOVE,
+    NON_INTENT_TABLES,
     STATUS_COLUMNS,
     TOPOLOGY,
     Table,
@@ -109,7 +109,11 @@ def test_model_mapping_and_schema_agree(table: Table) -> None:
 
 
 def test_every_table_of_the_schema_is_known() -> None:
-    known = {table.name for table in tables()} | {CLAIM.name, FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER} | ASIDE
+    known = (
+        {table.name for table in tables()}
+        | {CLAIM.name, FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER}
+        | NON_INTENT_TABLES
+    )
     assert known == set(SCHEMA["tables"])
 
 
@@ -243,15 +247,15 @@ def test_rows_broken_by_another_hand_are_named() -> None:
     st.dictionaries(st.integers(0, 30), st.integers(-5, 60)),
 )
 def test_positions_follow_the_order(order: list[int], stored: dict[int, int]) -> None:
-    assert all(low < high for low, high in pairwise(positions(order, stored)))
-    assert len(positions(order, stored)) == len(order)
+    assert all(low < high for low, high in pairwise(allocate_positions(order, stored)))
+    assert len(allocate_positions(order, stored)) == len(order)
 
 
 @given(st.lists(st.integers(0, 30), unique=True), st.lists(st.integers(31, 60), unique=True), st.randoms())
 def test_positions_stay_where_rows_are_added_or_removed(old: list[int], new: list[int], random: Any) -> None:
-    stored = dict(zip(old, positions(old, {}), strict=True))
+    stored = dict(zip(old, allocate_positions(old, {}), strict=True))
     order = [key for key in old if random.random() < 0.7]
     for key in new[:8]:
         order.insert(random.randint(0, len(order)), key)
-    placed = dict(zip(order, positions(order, stored), strict=True))
+    placed = dict(zip(order, allocate_positions(order, stored), strict=True))
     assert all(placed[key] == stored[key] for key in order if key in stored)

@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.intent.rule_places import STEP, allocate_places
+from vswitchctl.intent.rule_places import RULE_NUMBER_GAP, allocate_rule_numbers
 from vswitchctl.model.document.acl import MAX_RULES, Rule
 
 
@@ -20,12 +20,14 @@ def rules(*ports: int) -> tuple[Rule, ...]:
 
 
 def placed(now: tuple[Rule, ...], former: tuple[Rule, ...], places: tuple[int, ...]) -> tuple[int, ...]:
-    return allocate_places({"a": now}, {"a": former}, {"a": places})["a"]
+    return allocate_rule_numbers({"a": now}, {"a": former}, {"a": places})["a"]
 
 
 def test_a_new_acl_leaves_gaps() -> None:
-    assert allocate_places({"a": rules(1, 2, 3)}, {}, {}) == {"a": (STEP, 2 * STEP, 3 * STEP)}
-    (full,) = allocate_places({"a": rules(*range(1, MAX_RULES + 1))}, {}, {}).values()
+    assert allocate_rule_numbers({"a": rules(1, 2, 3)}, {}, {}) == {
+        "a": (RULE_NUMBER_GAP, 2 * RULE_NUMBER_GAP, 3 * RULE_NUMBER_GAP)
+    }
+    (full,) = allocate_rule_numbers({"a": rules(*range(1, MAX_RULES + 1))}, {}, {}).values()
     assert full == tuple(range(1, MAX_RULES + 1))
 
 
@@ -44,7 +46,7 @@ def test_without_gaps_the_nearest_make_room() -> None:
 
 def test_places_that_were_never_stored_have_no_gaps() -> None:
     former = rules(1, 2, 3)
-    assert allocate_places({"a": former}, {"a": former}, {}) == {"a": (1, 2, 3)}
+    assert allocate_rule_numbers({"a": former}, {"a": former}, {}) == {"a": (1, 2, 3)}
 
 
 @given(st.data())

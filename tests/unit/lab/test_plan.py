@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.lab.database import STATE, certify
+from vswitchctl.lab.database import STATE_DIRECTORY, issue_certificates
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabPlan, plan_lab, read_plan
 from vswitchctl.model.topology import Topology
@@ -63,8 +63,8 @@ def test_the_management_network_keeps_out_of_the_files_way() -> None:
 def test_certificates_are_renewed_on_the_first_host(tmp_path: Path) -> None:
     made = plan(HOSTS)
     for host in made.hosts:
-        certify(made, tmp_path / "authorities", host, Machine(tmp_path / host.name))
-    places = {host.name: Directory(tmp_path / host.name / STATE / "pki") for host in made.hosts}
+        issue_certificates(made, tmp_path / "authorities", host, Machine(tmp_path / host.name))
+    places = {host.name: Directory(tmp_path / host.name / STATE_DIRECTORY / "pki") for host in made.hosts}
     assert [name for name, pki in places.items() if pki.ca_key.exists()] == ["hv1"]
     for pki in (places["hv1"], places["hv1"].members):
         before = pki.certificate.read_bytes()

@@ -12,8 +12,8 @@ import pytest
 
 from tests.support.call_counts import MOST, calls
 from tests.support.samples.many_vms import FEW, HOSTS, MANY, mac, stored
-from vswitchctl.compiler.compile import TopologyCompiler, provisional
-from vswitchctl.migration.vm_states import Machines
+from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
+from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import Domain, ObservedDomains, Vif, VifKey, VmFacts
@@ -21,7 +21,7 @@ from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
-from vswitchctl.topology.queries.current_hosts import Relocation, relocated
+from vswitchctl.topology.queries.current_hosts import Relocation, apply_migrations
 
 MOVES = (Move("hv1", "t", "vm1", 1, "hv0", "br1"),)
 SHAPES = ("overlay", "lan", "dhcp", "nat", "guaranteed")
@@ -38,7 +38,7 @@ class Destination:
             vms=VmFacts(vifs, frozenset(key.domain for key in vifs)), host="hv0", system_datapath=True
         )
         self._compiler, self._relocated = TopologyCompiler(load_apps()), Relocation()
-        self._facts = provisional(self._compiler.compile(self.stored, facts), facts)
+        self._facts = with_placeholder_ofports(self._compiler.compile(self.stored, facts), facts)
         self._compiler.compile(self.stored, self._facts)
 
     def compile_moved(self) -> None:
@@ -74,19 +74,21 @@ def test_what_is_kept_of_a_migration_follows_policy_and_layout() -> None:
     kept(before, MOVES)
     change = PolicyChange("acls", "a", ())
     for now in (replace(before, topology=change.applied(before.topology)), stored("overlay", FEW + 1)):
-        assert kept(now, MOVES) == relocated(now, MOVES)
+        assert kept(now, MOVES) == apply_migrations(now, MOVES)
 
 
 def test_the_guests_of_a_host_among_ten_times_the_vms() -> None:
     def work(vms: int) -> int:
         documents = {"t": stored("overlay", vms).topology}
-        return calls(lambda: Machines("hv1").guests(documents, ObservedDomains(), {}, (), MOVES, (), set()))
+        return calls(
+            lambda: VmStateReader("hv1").guests(documents, ObservedDomains(), {}, (), MOVES, (), set())
+        )
 
     assert work(MANY) <= MOST * work(FEW)
 
 
 def test_a_host_lists_the_vms_that_it_has_or_had_a_part_in() -> None:
-    machines, documents = Machines("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
+    machines, documents = VmStateReader("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
     copy = ObservedDomains((Domain("qemu:///system", "vm2", "u-2", "shut off", False),))
     moves = (*MOVES, Move("hv1", "t", "vm6", 1, "hv2", "br1"))
     arrivals = Arrival("hv0", "t", "vm3", True, False), Arrival("hv1", "t", "vm7", True, False)

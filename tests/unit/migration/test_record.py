@@ -11,7 +11,7 @@ from tests.support.simulation.migration_world import HOSTS, World
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.drivers.conntrack.select import OPENING, TransferredConnections
-from vswitchctl.migration.history import MAX_RECORDS, REFUSED, MigrationHistory, Transfer
+from vswitchctl.migration.history import DEFAULT_LOSS_REASON, MAX_RECORDS, MigrationHistory, Transfer
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.migrated_vms import Move
@@ -113,7 +113,7 @@ def test_steps_are_kept_in_the_order_in_which_they_came() -> None:
     assert world.rows["hv2"].writes == before + 1
     record = world.now
     assert record.outcome is Outcome.FINISHED
-    assert (record.connections, record.left) == (2, {"TCP with NAT": 1, REFUSED: 1, OPENING: 1})
+    assert (record.connections, record.left) == (2, {"TCP with NAT": 1, DEFAULT_LOSS_REASON: 1, OPENING: 1})
     assert [one.step for one in record.steps] == [
         *(Step.COMING, Step.PORT_MADE, Step.CONNECTIONS_COPIED),
         *(Step.HANDED_OVER, Step.DIFFERENCE_TAKEN, Step.RUNNING, Step.ANNOUNCED),

@@ -83,6 +83,6 @@ def test_the_short_way_hides_no_finding(subnets: list[str], given: list[list[str
             "nodes": {"web": {"kind": "namespace", "tenant": "red", "interfaces": interfaces}},
         }
     )
-    found = list(addresses.interface_addresses(Subject(topology)))
+    found = list(addresses.check_interface_addresses(Subject(topology)))
     with patch.object(addresses, "_are_inside", return_value=False):
-        assert found == list(addresses.interface_addresses(Subject(topology)))
+        assert found == list(addresses.check_interface_addresses(Subject(topology)))

@@ -12,7 +12,7 @@ from openflow_apps.acl.app import APP as ACL
 from openflow_apps.conntrack.app import APP as CONNTRACK
 from openflow_apps.routing.app import APP as ROUTING
 from openflow_apps.switching.l2 import APP as L2
-from openflow_apps.switching.l2 import FLOOD_PORTS
+from openflow_apps.switching.l2 import MAX_PORTS_PER_FLOW
 from openflow_apps.switching.learning import APP as LEARNING
 from tests.support.simulation.flow_tables import BROADCAST, Frame, Switch
 from vswitchctl.model import switch as view
@@ -35,7 +35,9 @@ def bridge(ports: int) -> view.Switch:
 
 
 @pytest.mark.full  # It is too slow for the other tiers.
-@pytest.mark.parametrize("ports", [1, 2, FLOOD_PORTS, FLOOD_PORTS + 1, 2 * FLOOD_PORTS, 2500])
+@pytest.mark.parametrize(
+    "ports", [1, 2, MAX_PORTS_PER_FLOW, MAX_PORTS_PER_FLOW + 1, 2 * MAX_PORTS_PER_FLOW, 2500]
+)
 def test_every_port_but_the_sender_gets_one_copy(ports: int) -> None:
     switch = bridge(ports)
     tables = Switch(
@@ -45,7 +47,9 @@ def test_every_port_but_the_sender_gets_one_copy(ports: int) -> None:
     assert got == dict.fromkeys(range(2, ports + 1), 1)
 
 
-@pytest.mark.parametrize(("ports", "flows"), [(1, 1), (FLOOD_PORTS, 1), (FLOOD_PORTS + 1, 2), (2500, 3)])
+@pytest.mark.parametrize(
+    ("ports", "flows"), [(1, 1), (MAX_PORTS_PER_FLOW, 1), (MAX_PORTS_PER_FLOW + 1, 2), (2500, 3)]
+)
 def test_a_flow_for_each_thousand_ports(ports: int, flows: int) -> None:
     assert sum(key[0] == 82 and key[1:3] != bytes(2) for key, _ in L2.compile(bridge(ports))) == flows
 

@@ -6,7 +6,7 @@ import threading
 from struct import pack
 
 from vswitchctl.diagnostics.telemetry.journal import Journal
-from vswitchctl.drivers.openflow.packets import WAITING, PacketIns
+from vswitchctl.drivers.openflow.packets import MAX_QUEUED_PACKET_INS, PacketIns
 from vswitchctl.model.meter import PACKET_IN_SLOT, meter_id, supported_meters
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
@@ -29,21 +29,21 @@ def test_a_flood_on_many_bridges_neither_displaces_nor_delays_another_tenant() -
         entered.set()
         assert resume.wait(SECONDS)
         handled.append(packet.data)
-        if len(handled) > WAITING:
+        if len(handled) > MAX_QUEUED_PACKET_INS:
             done.set()
         return []
 
     queue = PacketIns(handle, lambda bridge, message: None)
     queue.put("br0", packet_in_of(red))
     assert entered.wait(SECONDS)
-    for tenant, count in ((red, WAITING), (blue, 30), (red, 2 * WAITING)):
+    for tenant, count in ((red, MAX_QUEUED_PACKET_INS), (blue, 30), (red, 2 * MAX_QUEUED_PACKET_INS)):
         for number in range(count):
             queue.put(f"br{number % 50}" if tenant == red else "br0", packet_in_of(tenant))
     resume.set()
     assert done.wait(SECONDS)
     queue.close()
     assert handled[:61].count(blue) == 30
-    assert queue.dropped == 2 * WAITING + 30
+    assert queue.dropped == 2 * MAX_QUEUED_PACKET_INS + 30
 
 
 def test_the_log_lines_of_one_tenant_displace_only_its_own() -> None:

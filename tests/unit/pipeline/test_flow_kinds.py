@@ -6,7 +6,7 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline.actions import Action, encoded, load, move, output, set_field
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.fields import CT_STATE, ETH_DST, ETH_SRC, IN_PORT
-from vswitchctl.pipeline.kinds import LAYOUTS, Kinds, by_action, kind, unmetered
+from vswitchctl.pipeline.kinds import MAX_CACHED_LAYOUTS, Kinds, kind, remove_meter, split_by_action
 from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import Table
 
@@ -43,16 +43,16 @@ def test_tables_fields_actions_and_reserved_ports_do() -> None:
 def test_a_flow_is_taken_apart_into_its_actions() -> None:
     actions = [load(NETWORK, 3), set_field(ETH_DST, 1), output(1)]
     whole = made(*actions)
-    assert [(encoded(action), made(action).value) for action in actions] == list(by_action(whole.value))
-    assert unmetered(whole.value) == whole.value
+    assert [(encoded(action), made(action).value) for action in actions] == list(split_by_action(whole.value))
+    assert remove_meter(whole.value) == whole.value
     metered = whole.value[:14] + bytes.fromhex("0006000800000007") + whole.value[14:]
-    assert unmetered(metered) == whole.value and kind(whole.key, metered) == kind(*whole)
+    assert remove_meter(metered) == whole.value and kind(whole.key, metered) == kind(*whole)
 
 
 def test_many_flows_have_the_same_kinds_as_each_by_itself() -> None:
     kinds = Kinds()
     metered = bytes.fromhex("0006000800000007")
-    for number in (*range(1, LAYOUTS + 9), 0xFFFFFFFD):
+    for number in (*range(1, MAX_CACHED_LAYOUTS + 9), 0xFFFFFFFD):
         for one in (
             made(output(number)),
             made(load(NETWORK, number % 99), output(1)),

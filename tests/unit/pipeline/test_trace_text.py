@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.paths import ROOT
-from vswitchctl.diagnostics.tracing.conntrack_entries import of_connection
-from vswitchctl.pipeline.trace_text import Measured, Output, flow_text, headers, parse_trace
+from vswitchctl.diagnostics.tracing.conntrack_entries import match_conntrack_entry
+from vswitchctl.pipeline.trace_text import LengthCheck, Output, flow_text, headers, parse_trace
 
 TRACES = ROOT / "tests/golden/trace"
 
@@ -84,7 +84,7 @@ def test_of_a_measured_packet_the_way_of_a_short_one_is_told() -> None:
     traced = parse_trace(text("measured"))
     tables = [step.table for step in traced.steps if step.bridge == "br-l"]
     assert tables == [0, 10, 11, 20, 30, 40, 60, 62, 63, 64, 80, 90, 110, 120]
-    assert traced.measured == Measured(1514, step=7, table=63)
+    assert traced.measured == LengthCheck(1514, step=7, table=63)
     assert traced.steps[7].actions == (
         "load:0x5dc->reg5[16..31]",
         "check_pkt_larger(1514)->reg5[2]",
@@ -122,9 +122,9 @@ def test_a_connection_is_known_from_both_sides() -> None:
         ("6", "10.1.0.21", "10.1.0.11", "40000", "80"),
         ("6", "10.1.0.11", "10.1.0.21", "80", "40000"),
     )
-    assert of_connection(CONNECTION, forth) == ("est|trk", 1)
-    assert of_connection(CONNECTION.replace(",mark=1", ""), back) == ("est|rpl|trk", 0)
-    assert of_connection(CONNECTION, ("17", *forth[1:])) is None
+    assert match_conntrack_entry(CONNECTION, forth) == ("est|trk", 1)
+    assert match_conntrack_entry(CONNECTION.replace(",mark=1", ""), back) == ("est|rpl|trk", 0)
+    assert match_conntrack_entry(CONNECTION, ("17", *forth[1:])) is None
     carried = CONNECTION.replace(",mark=1", ",mark=6")
-    assert of_connection(carried, forth) == ("est|rpl|trk", 2), "it stands the wrong way round"
-    assert of_connection(CONNECTION, (*forth[:3], "40001", "80")) is None
+    assert match_conntrack_entry(carried, forth) == ("est|rpl|trk", 2), "it stands the wrong way round"
+    assert match_conntrack_entry(CONNECTION, (*forth[:3], "40001", "80")) is None

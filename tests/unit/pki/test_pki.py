@@ -105,7 +105,7 @@ def test_files_are_for_their_owner_alone_whatever_the_umask(tmp_path: Path) -> N
     try:
         made = Directory(tmp_path / "pki")
         authority.init(made)
-        authority.place(made.path, authority.issue(made, "hv1"))
+        authority.write_certificate_files(made.path, authority.issue(made, "hv1"))
     finally:
         os.umask(before)
     modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in made.path.iterdir()}
@@ -153,9 +153,9 @@ def test_show_is_a_table_and_says_what_is_wrong(cli: CommandLine, pki: Directory
 
 
 def test_certificates_of_the_databases_members_are_watched_too(cli: CommandLine, pki: Directory) -> None:
-    authority.place(pki.path, authority.issue(pki, "hv1"))
+    authority.write_certificate_files(pki.path, authority.issue(pki, "hv1"))
     authority.init(pki.members)
-    authority.place(pki.members.path, authority.issue(pki.members, "hv1", ["192.0.2.1"], 3))
+    authority.write_certificate_files(pki.members.path, authority.issue(pki.members, "hv1", ["192.0.2.1"], 3))
     renew = f"VSWITCHCTL_PKI_DIR={pki.members.path} vswitchctl pki"
     assert (
         f"{pki.members.certificate} expires in 2 days; to replace the CA, run: {renew} rotate"
@@ -190,7 +190,7 @@ def test_what_cannot_be_done_says_what_to_do(cli: CommandLine, tmp_path: Path) -
 def test_a_host_with_a_certificate_from_elsewhere_is_sent_there(
     cli: CommandLine, pki: Directory, command: list[str]
 ) -> None:
-    authority.place(pki.path, authority.issue(pki, "hv1", ["192.0.2.1"]))
+    authority.write_certificate_files(pki.path, authority.issue(pki, "hv1", ["192.0.2.1"]))
     pki.ca_key.unlink()
     said = refused(cli.run("pki", *command))
     way = (

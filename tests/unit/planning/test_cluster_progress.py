@@ -11,7 +11,7 @@ from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.planning.cluster_progress import Everywhere, Reports
+from vswitchctl.planning.cluster_progress import ClusterOperations, Reports
 from vswitchctl.planning.progress import Operations
 
 DONE, RUNNING, FAILED = OperationState.DONE, OperationState.RUNNING, OperationState.FAILED
@@ -57,11 +57,11 @@ def said() -> Said:
 
 
 @pytest.fixture
-def everywhere(passes: Passes, said: Said) -> Everywhere:
-    return Everywhere("hv1", Operations(passes), said)  # type: ignore[arg-type]
+def everywhere(passes: Passes, said: Said) -> ClusterOperations:
+    return ClusterOperations("hv1", Operations(passes), said)  # type: ignore[arg-type]
 
 
-def test_it_is_done_when_the_last_host_is(everywhere: Everywhere, passes: Passes, said: Said) -> None:
+def test_it_is_done_when_the_last_host_is(everywhere: ClusterOperations, passes: Passes, said: Said) -> None:
     view = everywhere.begin("apply", stored("hv1", "hv2", "hv3"), 0)
     said.say("hv2", 2)  # of the generation before
     passes.begin()
@@ -75,7 +75,7 @@ def test_it_is_done_when_the_last_host_is(everywhere: Everywhere, passes: Passes
 
 
 def test_what_fails_elsewhere_is_said_with_its_host(
-    everywhere: Everywhere, passes: Passes, said: Said
+    everywhere: ClusterOperations, passes: Passes, said: Said
 ) -> None:
     view = everywhere.begin("apply", stored("hv1", "hv2"), 0)
     passes.begin()
@@ -85,14 +85,14 @@ def test_what_fails_elsewhere_is_said_with_its_host(
     assert (failed.state, failed.errors) == (FAILED, ("hv2: nodes/wan: no device",))
 
 
-def test_a_host_without_a_part_waits_for_the_others_alone(everywhere: Everywhere, said: Said) -> None:
+def test_a_host_without_a_part_waits_for_the_others_alone(everywhere: ClusterOperations, said: Said) -> None:
     view = everywhere.begin("apply", stored("hv2"), 0)
     assert view.state is RUNNING
     said.say("hv2", 3)
     assert everywhere.get(view.id).state is DONE
 
 
-def test_who_waits_is_woken_by_a_report(everywhere: Everywhere, said: Said) -> None:
+def test_who_waits_is_woken_by_a_report(everywhere: ClusterOperations, said: Said) -> None:
     view = everywhere.begin("apply", stored("hv2"), 0)
     found: list[OperationView] = []
     waiting = threading.Thread(target=lambda: found.append(everywhere.wait(view.id, view, 60)))
@@ -102,7 +102,9 @@ def test_who_waits_is_woken_by_a_report(everywhere: Everywhere, said: Said) -> N
     assert found[0].state is DONE
 
 
-def test_a_destroy_is_done_when_nobody_has_a_part(everywhere: Everywhere, passes: Passes, said: Said) -> None:
+def test_a_destroy_is_done_when_nobody_has_a_part(
+    everywhere: ClusterOperations, passes: Passes, said: Said
+) -> None:
     for host in ("hv2", "hv3"):
         said.say(host, 3, "applying")
     view = everywhere.destroy(stored("hv1", "hv2", "hv3"), 0)
@@ -118,7 +120,7 @@ def test_a_destroy_is_done_when_nobody_has_a_part(everywhere: Everywhere, passes
     assert everywhere.get(view.id).state is DONE
 
 
-def test_an_apply_waits_for_the_host_that_it_drops(everywhere: Everywhere, said: Said) -> None:
+def test_an_apply_waits_for_the_host_that_it_drops(everywhere: ClusterOperations, said: Said) -> None:
     said.say("hv2", 3)
     said.say("hv3", 3, "applying")
     said.say("hv4", 2, "applying")  # dropped before, and silent since

@@ -15,7 +15,7 @@ from vswitchctl.model.state.members import Member
 from vswitchctl.planning.declared import traffic as traffic_module
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.planning.vm_protection import lost_members
+from vswitchctl.planning.vm_protection import disconnected_vm_warnings
 from vswitchctl.topology.members import with_members
 
 MEMBER = Member("", "shop", "lan", "", "uuid", "vm1", "52:54:00:00:00:01", "", "10.1.0.50/24", 40000, 9, 1)
@@ -107,7 +107,7 @@ def test_a_joined_vm_gets_an_address_of_the_new_subnet_and_keeps_its_peers() -> 
 def test_a_joined_vm_whose_address_the_file_takes_gets_another_address() -> None:
     old, new = with_vm(("10.1.0.12/24", "10.1.0.50/24"))
     assert addresses(old, new)[-1].startswith("address of vm1: 10.1.0.50/24 -> 10.1.0.")
-    assert list(lost_members(old, new.topology, new.refused)) == []
+    assert list(disconnected_vm_warnings(old, new.topology, new.refused)) == []
 
 
 def test_a_vm_without_dhcp_must_be_configured() -> None:
@@ -117,7 +117,7 @@ def test_a_vm_without_dhcp_must_be_configured() -> None:
 
 def test_a_joined_vm_that_finds_no_free_address_loses_its_network() -> None:
     old, new = with_vm(("10.1.0.", "10.7.0."), ("libvirt: true", "libvirt: true, range: 10.7.0.11-10.7.0.12"))
-    (warning,) = lost_members(old, new.topology, new.refused)
+    (warning,) = disconnected_vm_warnings(old, new.topology, new.refused)
     assert warning.startswith("nodes/vm1: ") and "will be disconnected from a network" in warning
 
 

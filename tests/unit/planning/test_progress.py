@@ -18,8 +18,8 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.events import EventKind, NewEvent
 from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.planning.cluster_progress import Everywhere
-from vswitchctl.planning.progress import KEPT, Operations
+from vswitchctl.planning.cluster_progress import ClusterOperations
+from vswitchctl.planning.progress import MAX_OPERATIONS, Operations
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep
 
 
@@ -145,7 +145,7 @@ def answered(
     operations: Operations, view: OperationView, then: Callable[[], object], seconds: float = 0.5
 ) -> OperationView:
     """What the API answers a caller that waits; `then` is done once it does, in another thread."""
-    here = SimpleNamespace(operations=Everywhere(("hv1"), operations, SimpleNamespace()))  # type: ignore[arg-type]
+    here = SimpleNamespace(operations=ClusterOperations(("hv1"), operations, SimpleNamespace()))  # type: ignore[arg-type]
 
     async def ask() -> OperationView:
         timer = threading.Timer(0.05, then)
@@ -201,14 +201,14 @@ def test_a_caller_does_not_wait_for_what_has_ended_or_is_forgotten(
         assert told == ["ended"]
     view = started(operations)
     with operations.at_end(view.id, lambda: told.append("forgotten")):
-        for _ in range(KEPT):
+        for _ in range(MAX_OPERATIONS):
             started(operations)
     assert told == ["ended", "forgotten"]
 
 
 def test_the_oldest_are_forgotten(operations: Operations) -> None:
     first = started(operations)
-    for _ in range(KEPT):
+    for _ in range(MAX_OPERATIONS):
         started(operations)
     with pytest.raises(NotFound):
         operations.get(first.id)

@@ -12,7 +12,7 @@ from vswitchctl.features.qos.plan import refuse_unenforced
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState
 from vswitchctl.model.topology import Topology
-from vswitchctl.planning.refuse import refuse_conflicts, refuse_loss_of_tc
+from vswitchctl.planning.refuse import refuse_conflicts, refuse_ingress_qdisc_loss
 
 
 def topology(**more: Any) -> Topology:
@@ -72,12 +72,12 @@ def test_without_a_bridge_nobody_can_say_and_without_limits_nobody_asks() -> Non
 
 def test_what_open_vswitch_would_take_away_is_refused_while_it_is_there() -> None:
     with pytest.raises(Conflict, match="nodes/wan: device 'eth1' has an ingress qdisc") as caught:
-        refuse_loss_of_tc(topology(), observed(), lambda: {"eth1"})
+        refuse_ingress_qdisc_loss(topology(), observed(), lambda: {"eth1"})
     assert caught.value.remedy == "to delete the qdisc yourself, run: tc qdisc del dev eth1 ingress"
-    refuse_loss_of_tc(topology(), observed(), lambda: {"eth2"})
-    refuse_loss_of_tc(topology(), observed("eth1"), lambda: {"eth1"})
+    refuse_ingress_qdisc_loss(topology(), observed(), lambda: {"eth2"})
+    refuse_ingress_qdisc_loss(topology(), observed("eth1"), lambda: {"eth1"})
     with pytest.raises(Conflict, match="hosts/hv1: device 'eth2' has an ingress qdisc"):
-        refuse_loss_of_tc(topology(), observed(), lambda: {"eth2"}, ("hv1", "eth2"))
+        refuse_ingress_qdisc_loss(topology(), observed(), lambda: {"eth2"}, ("hv1", "eth2"))
 
 
 def test_an_uplink_in_another_bridge_is_refused_with_the_way_out() -> None:

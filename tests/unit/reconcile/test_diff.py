@@ -23,8 +23,13 @@ from vswitchctl.model.state.resources import (
     parse_alias,
     parse_owner,
 )
-from vswitchctl.reconcile.backoff import FIRST, LONGEST, BackOff
-from vswitchctl.reconcile.device_diff import WiringPlan, difference, leaving_first, plan_wiring
+from vswitchctl.reconcile.backoff import MAX_RETRY_INTERVAL, MIN_RETRY_INTERVAL, BackOff
+from vswitchctl.reconcile.device_diff import (
+    WiringPlan,
+    difference,
+    plan_wiring,
+    removals_before_datapath_change,
+)
 from vswitchctl.reconcile.device_pass import overtaken
 from vswitchctl.reconcile.diff import diff
 
@@ -99,7 +104,7 @@ def test_a_bridge_takes_no_port_to_another_datapath_that_is_to_leave_it() -> Non
     for datapath, count in (("system", 1), ("netdev", 0)):
         state = OvsState({"a": OvsBridgeSpec(Owner("t", "nodes/b"), datapath)})
         plan = plan_wiring(netlink.owned, state, netlink, ovs)
-        leaving = leaving_first(plan.ovs_down, plan.ovs_up)
+        leaving = removals_before_datapath_change(plan.ovs_down, plan.ovs_up)
         assert [change.key for change in leaving] == [PortKey("a", "v-1")] * count
 
 
@@ -141,9 +146,9 @@ def test_back_off_grows_to_its_limit_and_ends_with_success() -> None:
         waits.append(due - now)
         now = due
         assert not back_off.waiting(OWNER, now)
-    assert waits[0] == FIRST
+    assert waits[0] == MIN_RETRY_INTERVAL
     assert waits == sorted(waits)
-    assert waits[-1] == LONGEST
+    assert waits[-1] == MAX_RETRY_INTERVAL
     back_off.succeeded(OWNER)
     assert back_off.next_due() is None
 

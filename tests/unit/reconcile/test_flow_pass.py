@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import Compiler, provisional
+from vswitchctl.compiler.compile import Compiler, with_placeholder_ofports
 from vswitchctl.drivers.openflow import ObservedFlows
 from vswitchctl.drivers.openflow.meters import ObservedMeters
 from vswitchctl.drivers.openflow.observed import FlowFailure
@@ -110,7 +110,9 @@ class Bridge:
         switch: Any = self.switch
         self._replica, self.zones, self._compiler = FlowReplica(switch), Zones(), Compiler(load_apps())
         facts = Facts(system_datapath=True)
-        self._facts = provisional(self._compiler.compile({"t": allocated(topology())}, facts), facts)
+        self._facts = with_placeholder_ofports(
+            self._compiler.compile({"t": allocated(topology())}, facts), facts
+        )
 
     def compiled(self, wanted: Topology) -> DesiredState:
         return self._compiler.compile({"t": allocated(wanted)}, self._facts)
@@ -260,7 +262,7 @@ def test_a_zone_that_one_bridge_leads_into_is_not_flushed_for_another() -> None:
     wanted["links"].append({"ends": ["br", "far"]})
     stored, compiler = allocated(Topology.model_validate(wanted)), Compiler(load_apps())
     facts = Facts(system_datapath=True)
-    facts = provisional(compiler.compile({"t": stored}, facts), facts)
+    facts = with_placeholder_ofports(compiler.compile({"t": stored}, facts), facts)
     desired = compiler.compile({"t": stored}, facts)
     shared, own = stored.zones["routers/r"], stored.zones["a:eth0"]
     switches, zones = Switches("br", "far"), Zones()
@@ -303,7 +305,7 @@ def test_a_zone_stays_closed_while_a_bridge_that_is_not_declared_any_more_leads_
     former = topology(80).model_copy(update={"name": "former"})
     stored, facts = allocated(former), Facts(system_datapath=True)
     compiler = Compiler(load_apps())
-    facts = provisional(compiler.compile({"former": stored}, facts), facts)
+    facts = with_placeholder_ofports(compiler.compile({"former": stored}, facts), facts)
     switch.left = compiler.compile({"former": stored}, facts).flows["br"].whole
     assert {zone for zone, _ in zone_uses(switch.left)} == {ZONE}
 

@@ -16,7 +16,7 @@ from vswitchctl.drivers.openflow.channel import Channel, Limits
 from vswitchctl.drivers.openflow.observed import MalformedReplyError
 from vswitchctl.drivers.openflow.ports import parse_port_names
 from vswitchctl.drivers.openflow.wire import MessageType
-from vswitchctl.drivers.ovsdb.observed_state import of_topologies
+from vswitchctl.drivers.ovsdb.observed_state import restrict_to_topologies
 from vswitchctl.errors import Conflict, Unreachable
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
 from vswitchctl.intent.device_claims import Claims, check_claims
@@ -37,7 +37,7 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.remote.known import KnownSwitches
-from vswitchctl.reconcile.remote.merged_passes import confined, united
+from vswitchctl.reconcile.remote.merged_passes import merge_desired, restrict_to_declared
 
 PLACE = "ssl:198.51.100.7:6640"
 
@@ -153,7 +153,7 @@ def test_bridges_that_nobody_declared_there_are_nobodys() -> None:
         {"tor1": ours, "br-1": OvsBridgeSpec(made_up, "netdev")}, {PortKey("br-1", "p"): OvsPortSpec(made_up)}
     )
     seen = ObservedOvs(owned, {PortKey("br-1", "p"): 1}, {}, {}, frozenset(), ())
-    found = confined(Pass(ovs=seen), {"tor1": ours}).ovs
+    found = restrict_to_declared(Pass(ovs=seen), {"tor1": ours}).ovs
     assert found is not None
     assert (found.owned, found.ofports) == (OvsState({"tor1": ours}), {})
 
@@ -162,7 +162,7 @@ def test_what_another_vswitchctl_made_there_is_left_alone() -> None:
     ours, theirs = Owner("rack", "nodes/tor1"), Owner("theirs", "nodes/tor2")
     bridges = {"tor1": OvsBridgeSpec(ours, "netdev"), "tor2": OvsBridgeSpec(theirs, "netdev")}
     names = {"tor1": ours, "tor2": theirs}
-    found = of_topologies(ObservedOvs(OvsState(bridges), {}, {}, names, frozenset(), ()), {"rack"})
+    found = restrict_to_topologies(ObservedOvs(OvsState(bridges), {}, {}, names, frozenset(), ()), {"rack"})
     assert found.owned.bridges.keys() == {"tor1"}
     assert found.names == {"tor1": ours, "tor2": None}
     assert found.foreign == (Foreign("bridge", "tor2"),)
@@ -199,5 +199,5 @@ def test_the_daemon_watches_uplinks_of_its_switches_and_announces_their_gateways
     uplink, owner = PortKey("br-tor", "eth1"), Owner("site", "networks/web")
     gateway = AnsweredGateway(owner, "br-tor", 1, 20, 0x020000000001, (), frozenset())
     there = DesiredState(lan_uplinks={uplink: ("site", "br-tor", "up")}, answered=frozenset({gateway}))
-    both = united(DesiredState(), [Pass(desired=there)])
+    both = merge_desired(DesiredState(), [Pass(desired=there)])
     assert (both.lan_uplinks, both.answered) == (there.lan_uplinks, there.answered)

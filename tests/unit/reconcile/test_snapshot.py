@@ -13,7 +13,7 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.reconcile.host_state import HostState, StatusReporter
 from vswitchctl.reconcile.loop import Loop
-from vswitchctl.reconcile.remote.switches import NoKernel, Unreported
+from vswitchctl.reconcile.remote.switches import NoKernel, ReadOnlyIntentStore
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES, Fact
 
 INTERFACE = Owner("site", "interfaces/web:eth0")
@@ -22,7 +22,7 @@ EMPTY_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 
 def idle_loop(*reporters: StatusReporter) -> Loop:
     state = HostState(NoKernel(), None, Compiler(load_apps()), lambda: False, status_reporters=reporters)
-    return Loop(Unreported(dict), state, openflow=None, query_timeout=0)
+    return Loop(ReadOnlyIntentStore(dict), state, openflow=None, query_timeout=0)
 
 
 def test_a_snapshot_does_not_see_later_changes() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.database.clients import rich
 from tests.support.samples.rich_topology import RICH, names_in_order
-from vswitchctl.intent.history import difference, form_of, forms_of, summary, undo_patch
+from vswitchctl.intent.history import create_patch, form_of, forms_of, summary, undo_patch
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology, entities
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, document_change_set
@@ -46,7 +46,7 @@ def test_a_change_set_gives_the_document_and_its_history(seed: int) -> None:
     assert {path: line for path, line in sources.items() if line} == after.sources
 
     old, new = form_of(before.topology, before.sources), form_of(topology, after.sources)
-    assert undo_patch(*forms_of(change, before, topology)) == difference(new, old)
+    assert undo_patch(*forms_of(change, before, topology)) == create_patch(new, old)
     assert summary(*forms_of(change, before, topology)) == summary(old, new)
 
 

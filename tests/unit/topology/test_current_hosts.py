@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.support.samples.moving_vm import NIC, topology
-from vswitchctl.compiler.compile import TopologyCompiler, provisional
+from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
 from vswitchctl.intent.allocation import allocate_tags, allocate_zones, claims
-from vswitchctl.migration.history import port_flows
+from vswitchctl.migration.history import count_port_flows
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.domains import Vif, VifKey, VmFacts
@@ -20,12 +20,12 @@ from vswitchctl.model.state.resources import DesiredState, Facts, Owner, PortKey
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.cookies import beginning
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.topology.queries.current_hosts import relocated
+from vswitchctl.topology.queries.current_hosts import apply_migrations
 
 
 def bridge_of(*moves: tuple[str, int, str], base: str = "br1") -> str:
     """moves: (who says it, number, where to)."""
-    stored = relocated(
+    stored = apply_migrations(
         Stored(topology(), 1, {}), [Move(host, "t", "db", number, to, base) for host, number, to in moves]
     )
     (link,) = [link for link in stored.topology.links if f"db:{NIC}" in link.ends]
@@ -57,7 +57,7 @@ def test_a_namespace_goes_where_it_is_sent_if_its_file_lets_it() -> None:
         there = topology()
         web = there.nodes["web"].model_copy(update={"movable": movable, "host": "hv2"})
         there = there.model_copy(update={"nodes": {**there.nodes, "web": web}})
-        moved = relocated(Stored(there, 1, {}), [Move("hv2", "t", "web", 1, "hv3", "br2")]).topology
+        moved = apply_migrations(Stored(there, 1, {}), [Move("hv2", "t", "web", 1, "hv3", "br2")]).topology
         assert placement(moved)["web"] == place
         assert {one.host for one in claims(there, {"web:i": 7}) if one.what == "zone:7"} == {
             "*" if movable else "hv2"
@@ -70,14 +70,14 @@ def test_linked_elsewhere_since_it_is_where_the_file_says() -> None:
 
 def test_the_file_of_a_topology_is_where_its_guests_are_by_the_moves_that_are_kept() -> None:
     """So the plan of a file that is applied has no changes, wherever its guests went."""
-    now = relocated(Stored(topology(), 1, {}), [Move("hv1", "t", "db", 1, "hv2", "br1")])
-    again = relocated(Stored(topology(), 1, {}), now.moves)
+    now = apply_migrations(Stored(topology(), 1, {}), [Move("hv1", "t", "db", 1, "hv2", "br1")])
+    again = apply_migrations(Stored(topology(), 1, {}), now.moves)
     assert again.topology == now.topology != topology()
 
 
 def test_what_did_not_move_is_the_same_object() -> None:
     stored = Stored(topology(), 1, {})
-    assert relocated(stored, []) is stored
+    assert apply_migrations(stored, []) is stored
 
 
 def test_a_guest_has_its_conntrack_zone_on_every_host() -> None:
@@ -96,8 +96,8 @@ def compiled(host: str, *moves: Move, **vif: Any) -> DesiredState:
     vms = VmFacts({VifKey("db", NIC): Vif("vnet0", "u-1", "i-1", **vif)}, frozenset({"db"}))
     compiler = TopologyCompiler(load_apps())
     facts = Facts(vms=vms, host=host)
-    facts = provisional(compiler.compile(relocated(stored, moves), facts), facts)
-    return compiler.compile(relocated(stored, moves), facts)
+    facts = with_placeholder_ofports(compiler.compile(apply_migrations(stored, moves), facts), facts)
+    return compiler.compile(apply_migrations(stored, moves), facts)
 
 
 def of_the_guest(desired: DesiredState) -> Counter[str]:
@@ -135,11 +135,11 @@ def lookups(desired: DesiredState) -> list[str]:
 
 
 def test_flows_of_a_guest_are_known_by_what_they_are_for() -> None:
-    there = relocated(Stored(topology(), 1, {}), [Move("hv1", "t", "db", 1, "hv2", "br1")]).topology
+    there = apply_migrations(Stored(topology(), 1, {}), [Move("hv1", "t", "db", 1, "hv2", "br1")]).topology
     flows = compiled("hv2", Move("hv1", "t", "db", 1, "hv2", "br1"), ours=True).flows
     owners = {beginning(Owner("t", entity)) for entity in (f"interfaces/db:{NIC}", f"links/br2--db:{NIC}")}
     known = sum(value[:6] in owners for table in flows.values() for value in table.values())
-    assert port_flows(there, "db", flows.values()) == known > 0
+    assert count_port_flows(there, "db", flows.values()) == known > 0
 
 
 def test_another_guest_of_that_name_is_left_alone() -> None:

@@ -11,7 +11,7 @@ from vswitchctl.model.flow import table_id
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Router, RouterRoute, Topology
 from vswitchctl.pipeline.tables import MTU
-from vswitchctl.topology.graph.mtu import narrow_networks, network_mtus
+from vswitchctl.topology.graph.mtu import find_routed_mtu_limits, network_mtus
 from vswitchctl.topology.validate import validate
 
 
@@ -69,15 +69,15 @@ def test_what_a_network_carries(
 
 def test_packets_are_measured_where_larger_ones_may_come_for_a_network() -> None:
     made = topology({"big": 9000, "far": 9000, "lan": 1500}, {"big": "x", "far": "y", "lan": "xyz"})
-    narrow = narrow_networks(made)
+    narrow = find_routed_mtu_limits(made)
     assert narrow("x") == {"far": 1450, "lan": 1450}, "behind a tunnel a large network takes no more"
     assert narrow("y") == {"big": 1450, "lan": 1450}
     assert narrow("z") == {}, "nothing large comes there"
 
 
 def test_a_frame_longer_than_can_be_measured_is_not() -> None:
-    assert narrow_networks(topology({"a": 65535, "b": 65530}, {"a": "", "b": ""}))("") == {}
-    assert narrow_networks(topology({"a": 65535, "b": 65520}, {"a": "", "b": ""}))("") == {"b": 65520}
+    assert find_routed_mtu_limits(topology({"a": 65535, "b": 65530}, {"a": "", "b": ""}))("") == {}
+    assert find_routed_mtu_limits(topology({"a": 65535, "b": 65520}, {"a": "", "b": ""}))("") == {"b": 65520}
 
 
 def measuring(made: Topology, host: str) -> int:
@@ -110,5 +110,5 @@ def test_packets_fit_the_outer_network_of_nat(
     edge = Router(tenant="red", networks=("web",), outside="wan", nat="10.2.0.99", routes=(route,))
     made = made.model_copy(update={"routers": {"r": edge}})
     assert network_mtus(made)["web"] == carried
-    assert narrow_networks(made)("x" if at["web"] else "") == measured
+    assert find_routed_mtu_limits(made)("x" if at["web"] else "") == measured
     assert bool(measuring(made, "x" if at["web"] else "")) == bool(measured)

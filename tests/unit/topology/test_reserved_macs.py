@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.derived_macs import derived_mac
 from vswitchctl.model.document.node_change import NodeDocument
@@ -110,7 +110,9 @@ def test_a_declared_interface_is_refused(network: str, mac: str, use: str) -> No
 def test_every_mac_address_in_the_flows_is_refused() -> None:
     """This test fails if the compiler gets a new kind of MAC address that is not reserved."""
     stored, facts, apps = site(), Facts(host="hv1"), load_apps()
-    desired = compile_topology(stored, provisional(compile_topology(stored, facts, apps), facts), apps)
+    desired = compile_topology(
+        stored, with_placeholder_ofports(compile_topology(stored, facts, apps), facts), apps
+    )
     text = " ".join(str(describe(Flow(*flow))) for flow in desired.flows["br0"].entries())
     macs = set(re.findall(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}", text))
     assert {HOP, stored.topology.service_mac("web")} <= macs

@@ -7,17 +7,17 @@ from typing import Any
 from tests.support.paths import ROOT
 from vswitchctl.model.topology import Namespace, Topology
 from vswitchctl.topology import load
-from vswitchctl.topology.object_reuse import sharing
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects
 
 
 def test_only_what_differs_is_new() -> None:
     old = load(ROOT / "topologies" / "two-tenants.yaml").require()
     raw: dict[str, Any] = old.model_dump(mode="json", exclude_unset=True)
-    assert sharing(Topology.model_validate(raw), old) is old
+    assert reuse_unchanged_objects(Topology.model_validate(raw), old) is old
     name = next(iter(old.nodes))
     raw["nodes"][name]["datapath"] = "netdev"
     new = Topology.model_validate(raw)
-    found = sharing(new, old)
+    found = reuse_unchanged_objects(new, old)
     assert found == new != old
     assert found.networks is old.networks and found.links is old.links
     assert [other for other in old.nodes if found.nodes[other] is not old.nodes[other]] == [name]
@@ -26,7 +26,7 @@ def test_only_what_differs_is_new() -> None:
 def test_order_is_kept() -> None:
     old = load(ROOT / "topologies" / "two-tenants.yaml").require()
     nodes = dict(reversed(old.nodes.items()))
-    found = sharing(old.model_copy(update={"nodes": nodes}), old)
+    found = reuse_unchanged_objects(old.model_copy(update={"nodes": nodes}), old)
     assert list(found.nodes) == list(nodes) and found.nodes is not old.nodes
 
 
@@ -38,4 +38,4 @@ def test_order_of_interfaces_is_kept() -> None:
     before = node.model_copy(update={"interfaces": {"eth0": first, "eth1": first}})
     after = node.model_copy(update={"interfaces": {"eth1": first, "eth0": first}})
     known, new = (old.model_copy(update={"nodes": {**old.nodes, name: one}}) for one in (before, after))
-    assert sharing(new, known).nodes[name] is after
+    assert reuse_unchanged_objects(new, known).nodes[name] is after

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from tests.support.simulation.policies import document
 from vswitchctl.api.topology_validation import check
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.intent.history import document_of, form_of, forms_of, patched, undo_patch
+from vswitchctl.intent.history import apply_patch, document_of, form_of, forms_of, undo_patch
 from vswitchctl.model.document.node_change import NodeDocument, links_at
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import EndpointNode, Link, Topology
@@ -78,7 +78,7 @@ def test_a_change_is_undone_by_its_patch(seed: int) -> None:
     for change in changes(random, topology):
         after = change.applied(topology)
         back, _ = document_of(
-            patched(form_of(after, {}), undo_patch(*forms_of(change, stored, after, ()), ()))
+            apply_patch(form_of(after, {}), undo_patch(*forms_of(change, stored, after, ()), ()))
         )
         assert back.nodes == topology.nodes
         assert set(back.links) == set(topology.links)

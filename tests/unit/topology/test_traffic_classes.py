@@ -6,11 +6,11 @@ import pytest
 
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, kinds_of_traffic, source_ports
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, list_traffic_classes, source_ports
 
 
 def texts(*topologies: Topology) -> list[str]:
-    return [traffic.text for traffic in kinds_of_traffic(*topologies)]
+    return [traffic.text for traffic in list_traffic_classes(*topologies)]
 
 
 def test_without_rules_there_are_pings_tcp_and_frames() -> None:
@@ -18,7 +18,7 @@ def test_without_rules_there_are_pings_tcp_and_frames() -> None:
 
 
 def test_ports_of_the_same_rules_are_one_kind_and_overlaps_are_another() -> None:
-    found = kinds_of_traffic(
+    found = list_traffic_classes(
         pair(
             rule(protocol="tcp", ports=[80, "8000-8100"]),
             rule(protocol=6, action="deny"),
@@ -43,7 +43,7 @@ def test_protocols_that_a_rule_names_are_kinds_of_their_own() -> None:
 
 
 def test_nobody_connects_to_port_0_so_another_stands_for_its_kind() -> None:
-    names = {one.name: one.port for one in kinds_of_traffic(pair(rule(protocol="tcp", ports=["0-1023"])))}
+    names = {one.name: one.port for one in list_traffic_classes(pair(rule(protocol="tcp", ports=["0-1023"])))}
     assert names["tcp 0-1023"] == 1 and names["tcp other"] == 1024
 
 

@@ -22,8 +22,8 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import MemberNodes, with_members
 from vswitchctl.topology.notes import policy_notes
-from vswitchctl.topology.queries.nat import behind
-from vswitchctl.topology.queries.tenants import own
+from vswitchctl.topology.queries.nat import find_nat_target
+from vswitchctl.topology.queries.tenants import extract_tenant_part
 from vswitchctl.topology.queries.vm_references import vm_references
 
 FLOATING, NAT = "198.51.100.11", "198.51.100.10"
@@ -88,7 +88,7 @@ def peers(topology: Topology) -> list[list[int]]:
 
 
 def inner(topology: Topology, address: str = FLOATING, port: int = 80) -> str | None:
-    target = behind(topology, address, "tcp", port)
+    target = find_nat_target(topology, address, "tcp", port)
     return None if target is None else f"{IPv4Address(target.address)}:{target.port}"
 
 
@@ -256,7 +256,7 @@ def test_notes_and_tenants_know_references() -> None:
     assert policy_notes(load_text(SITE)) == ()
     hiding = "  db:\n    - {direction: in, action: deny, from: {network: web}}\n    - {"
     assert len(policy_notes(load_text(SITE.replace("  db:\n    - {", hiding)))) == 4
-    part = own(joined().topology, "shop")
+    part = extract_tenant_part(joined().topology, "shop")
     assert part is not None and "groups/front" in part.entities
 
 

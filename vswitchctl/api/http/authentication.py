@@ -23,7 +23,7 @@ from vswitchctl.api.http.sessions import Sessions
 from vswitchctl.api.problems import URN, problem_of, problem_response
 from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
-from vswitchctl.model.state.hosts import FOR_TENANT
+from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.tokens import Caller, Role, tenant_name
@@ -34,7 +34,7 @@ AUDIT = logging.getLogger("vswitchctl.audit")
 _log = logging.getLogger(__name__)
 
 REALM = 'Bearer realm="vswitchctl"'
-COMPLAINTS_A_SECOND, COMPLAINTS_AT_ONCE = 0.1, 3
+MAX_WARNINGS_PER_SECOND, MAX_WARNING_BURST = 0.1, 3
 """The rate and the burst size of log warnings about each unauthenticated client.
 
 The limit prevents such a client from filling the log.
@@ -62,7 +62,7 @@ class Guard:
         self._tokens = tokens
         self._calls: Calls | None = None
         self._rates = Buckets(limits.rate, limits.burst)
-        self._complaints = Buckets(COMPLAINTS_A_SECOND, COMPLAINTS_AT_ONCE)
+        self._warning_limiter = Buckets(MAX_WARNINGS_PER_SECOND, MAX_WARNING_BURST)
         self._concurrent = Slots(limits.concurrent)
         self._sessions = Sessions(tokens)
 
@@ -79,28 +79,30 @@ class Guard:
             await caller.response(headers)(scope, receive, send)
             return
         call = self._find(scope)
-        refusal = self._limited(caller) or _refused(caller, call)
+        refusal = self._check_limits(caller) or _check_permissions(caller, call)
         if refusal is not None:
             _audit(caller, peer, scope, call, refusal.problem.status)
             await refusal.response(headers)(scope, receive, send)
             return
         scope["state"] = {**scope.get("state", {}), "caller": caller, "call": call}
         with self._session(caller, peer):
-            await self._app(scope, receive, _watched(send, caller, peer, scope, call))
+            await self._app(scope, receive, _wrap_send_with_audit(send, caller, peer, scope, call))
 
     def _known(self, peer: Peer, headers: Headers) -> Caller | Refusal:
         if peer.uid is not None:
             return Caller(f"uid {peer.uid}", Role.ADMIN)
         if peer.host:
-            tenant = headers.get(FOR_TENANT)
+            tenant = headers.get(TENANT_HEADER)
             name = None if tenant is None else tenant_name(tenant)
             return Caller(f"host {peer.host}", Role.VIEWER, tenant=name, host=peer.host)
         try:
-            return self._bearer(peer, headers) or self._unauthenticated(peer, "authorization" in headers)
+            return self._authenticate_token(peer, headers) or self._refuse_unauthenticated(
+                peer, "authorization" in headers
+            )
         except VswitchctlError as error:
             return Refusal(problem_of(error), {"Retry-After": "1"} if error.retryable else {})
 
-    def _bearer(self, peer: Peer, headers: Headers) -> Caller | None:
+    def _authenticate_token(self, peer: Peer, headers: Headers) -> Caller | None:
         """Return the caller that the bearer token identifies, or None if there is no valid token.
 
         Raise Unreachable if the daemon has never been able to read the tokens from the database.
@@ -111,19 +113,19 @@ class Guard:
         scheme, _, token = authorizations[0].partition(" ")
         return self._tokens.known(token.strip()) if scheme.lower() == "bearer" else None
 
-    def _unauthenticated(self, peer: Peer, given: bool) -> Refusal:
+    def _refuse_unauthenticated(self, peer: Peer, given: bool) -> Refusal:
         """Refuse an unauthenticated client with status 401, or with 429 if it exceeds its rate limit.
 
         `given` is true if the request contained an invalid token, and false if it contained no token.
         """
         site = site_of(peer.address) if peer.address else ""
-        if not self._complaints.take(site):
+        if not self._warning_limiter.take(site):
             _log.warning(
                 "refused a request from %s, because the request has no valid token", site or "an unknown peer"
             )
         seconds = self._rates.take(f"peer {site}")
         if seconds:
-            return _too_many(seconds, self._rates)
+            return _refuse_too_many_requests(seconds, self._rates)
         problem = Problem(
             type=URN + "unauthenticated",
             title="unauthenticated",
@@ -143,7 +145,7 @@ class Guard:
             self._calls = calls_of(self._api)
         return self._calls.find(scope["method"], scope["path"])
 
-    def _limited(self, caller: Caller) -> Refusal | None:
+    def _check_limits(self, caller: Caller) -> Refusal | None:
         """Return a 429 refusal if the caller exceeds its rate or concurrency limit, otherwise None.
 
         On the Unix socket, root and the daemon's own user have no limits, because these users could stop the
@@ -154,7 +156,7 @@ class Guard:
         seconds = self._rates.take(caller.account)
         if not seconds and not self._concurrent.free(caller.account):
             seconds = 1.0
-        return _too_many(seconds, self._rates) if seconds else None
+        return _refuse_too_many_requests(seconds, self._rates) if seconds else None
 
     @contextmanager
     def _session(self, caller: Caller, peer: Peer) -> Iterator[None]:
@@ -172,7 +174,7 @@ def calls_of(api: FastAPI) -> Calls:
     return Calls(api.router.routes, frozenset({api.openapi_url} if api.openapi_url else ()))
 
 
-def _too_many(seconds: float, rates: Buckets) -> Refusal:
+def _refuse_too_many_requests(seconds: float, rates: Buckets) -> Refusal:
     """Build a refusal with the status 429 Too Many Requests (RFC 6585 section 4).
 
     The RateLimit header (draft-ietf-httpapi-ratelimit-headers) states that the quota is used up, and how long
@@ -197,7 +199,7 @@ def _too_many(seconds: float, rates: Buckets) -> Refusal:
     return Refusal(problem, headers)
 
 
-def _refused(caller: Caller, call: Call | None) -> Refusal | None:
+def _check_permissions(caller: Caller, call: Call | None) -> Refusal | None:
     """Return a 403 refusal if the caller's role or tenant forbids the request, otherwise None.
 
     A request for an unknown route is not refused here, because any caller may learn that a route does not
@@ -239,7 +241,7 @@ def _refused(caller: Caller, call: Call | None) -> Refusal | None:
     return Refusal(problem_of(error))
 
 
-def _watched(send: Send, caller: Caller, peer: Peer, scope: Scope, call: Call | None) -> Send:
+def _wrap_send_with_audit(send: Send, caller: Caller, peer: Peer, scope: Scope, call: Call | None) -> Send:
     async def watched(message: Message) -> None:
         if message["type"] == "http.response.start":
             _audit(caller, peer, scope, call, message["status"])

@@ -19,7 +19,7 @@ from vswitchctl.errors import NotFound, Outdated
 
 _TAG: Final = re.compile(r'(W/)?"([^"]*)"')
 
-GENERATION_MAX: Final = 2**63 - 1
+MAX_GENERATION: Final = 2**63 - 1
 """The highest possible generation, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
 
 IfNoneMatch = Annotated[
@@ -31,7 +31,7 @@ IfNoneMatch = Annotated[
     ),
 ]
 
-TAGGED: Final[dict[str, Any]] = {
+ETAG_RESPONSES: Final[dict[str, Any]] = {
     "responses": {
         200: {
             "headers": {
@@ -71,13 +71,13 @@ class Condition:
     """
 
     def __init__(self, if_match: str | None, if_none_match: str | None) -> None:
-        self._match = if_match
-        self._none = if_none_match
+        self._if_match = if_match
+        self._if_none_match = if_none_match
 
     @property
     def absent(self) -> bool:
         """Return whether the request requires that the object does not exist yet (`If-None-Match: *`)."""
-        return (self._none or "").strip() == "*"
+        return (self._if_none_match or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
         """Return the generation that the topology must have for the write to succeed.
@@ -85,18 +85,20 @@ class Condition:
         Return 0 if the topology must not exist, and None if the request has no precondition. Raise Outdated
         if the precondition is already known to fail. This method may block.
         """
-        if self._match is None and (self.absent or self._none is None):
+        if self._if_match is None and (self.absent or self._if_none_match is None):
             return 0 if self.absent else None
-        current = _now(host, topology)
-        if self._match is None:
-            return self._another(topology, current)
-        if self._match.strip() == "*" and current:
+        current = _read_generation(host, topology)
+        if self._if_match is None:
+            return self._check_if_none_match(topology, current)
+        if self._if_match.strip() == "*" and current:
             return current
-        requested = [int(text) for weak, text in _tags(self._match) if not weak and text.isdecimal()]
-        candidates = [generation for generation in requested if generation <= GENERATION_MAX]
+        requested = [
+            int(text) for weak, text in _parse_etags(self._if_match) if not weak and text.isdecimal()
+        ]
+        candidates = [generation for generation in requested if generation <= MAX_GENERATION]
         if current in candidates or len(candidates) == 1:
             return current if current in candidates else candidates[0]
-        required = self._match[:80]
+        required = self._if_match[:80]
         raise Outdated(
             f"topology '{topology}' is at generation {current}, but the If-Match header requires {required}"
             if current
@@ -107,12 +109,12 @@ class Condition:
             ),
         )
 
-    def _another(self, topology: str, now: int) -> int:
+    def _check_if_none_match(self, topology: str, now: int) -> int:
         """Return the current generation `now`, or raise Outdated if If-None-Match lists it.
 
         See RFC 9110 section 13.1.2.
         """
-        if str(now) in (text for _, text in _tags(self._none or "")):
+        if str(now) in (text for _, text in _parse_etags(self._if_none_match or "")):
             raise Outdated(
                 (
                     "the request is refused, because its If-None-Match header matches the current "
@@ -126,12 +128,12 @@ class Condition:
         return now
 
 
-def _tags(header: str) -> list[tuple[str | None, str]]:
+def _parse_etags(header: str) -> list[tuple[str | None, str]]:
     """Return the weakness prefix ('W/' or None) and the generation of each ETag in a header."""
     return [(match[1], match[2].partition(";")[0]) for match in _TAG.finditer(header)]
 
 
-def _now(host: Host, topology: str) -> int:
+def _read_generation(host: Host, topology: str) -> int:
     try:
         return host.inventory.stored(topology).generation
     except NotFound:
@@ -150,11 +152,11 @@ IfMatch = Annotated[
 ]
 
 
-async def _condition(if_match: IfMatch = None) -> Condition:
+async def _parse_change_condition(if_match: IfMatch = None) -> Condition:
     return Condition(if_match, None)
 
 
-async def _creation(
+async def _parse_create_condition(
     if_match: IfMatch = None,
     if_none_match: Annotated[
         str | None,
@@ -171,5 +173,5 @@ async def _creation(
     return Condition(if_match, if_none_match)
 
 
-ConditionDep = Annotated[Condition, Depends(_condition)]
-CreationDep = Annotated[Condition, Depends(_creation)]
+ConditionDep = Annotated[Condition, Depends(_parse_change_condition)]
+CreationDep = Annotated[Condition, Depends(_parse_create_condition)]

@@ -24,41 +24,41 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from vswitchctl.api.dependencies import in_thread
 from vswitchctl.api.http.conditional import Condition
 from vswitchctl.api.problems import URN, http_problem, problem_response
-from vswitchctl.api.write_replies import BEGUN, Write
+from vswitchctl.api.write_replies import OPERATION_CALLBACK_KEY, Write
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.operations import OperationView
 
-HEADER: Final = "Idempotency-Key"
+IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 """The name of the request header, as defined in draft-ietf-httpapi-idempotency-key-header."""
 
-KEPT: Final = 256
+MAX_CACHED_KEYS: Final = 256
 """The maximum number of cached idempotency keys. The oldest key is evicted first.
 
 The daemon remembers the same number of operations.
 """
 
-SECONDS: Final = 24 * 3600.0
+KEY_LIFETIME: Final = 24 * 3600.0
 """The lifetime of an idempotency key in seconds.
 
 Clients retry within minutes, so a key that is reused a day later belongs to a different request.
 """
 
-LONGEST: Final = 255
+MAX_KEY_LENGTH: Final = 255
 """The maximum length of an idempotency key in characters. A UUID needs 36 characters."""
 
-ANSWER_MAX: Final = 64 * 1024
+MAX_CACHED_REPLY_BYTES: Final = 64 * 1024
 """The maximum size in bytes of a cached reply. A typical write reply has a few hundred bytes."""
 
-WRITES: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
+WRITE_METHODS: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 
-ASKING: Final = (":plan", ":plan-destroy", ":validate", "/trace", "/trace/switch")
+READ_ONLY_POST_SUFFIXES: Final = (":plan", ":plan-destroy", ":validate", "/trace", "/trace/switch")
 """The path suffixes of POST routes that change nothing and therefore need no idempotency key."""
 
 
 @dataclass
-class _Answer:
+class _CachedReply:
     """A cached reply that is sent again when a client retries its request.
 
     If the request started an operation, `operation` is the ID of that operation. Otherwise, the remaining
@@ -81,7 +81,7 @@ class _Record:
 
     request: bytes
     since: float
-    answer: asyncio.Future[_Answer | None]
+    answer: asyncio.Future[_CachedReply | None]
 
 
 class IdempotencyKeys:
@@ -91,15 +91,19 @@ class IdempotencyKeys:
     loop.
     """
 
-    def __init__(self, app: ASGIApp, kept: int = KEPT, seconds: float = SECONDS) -> None:
+    def __init__(self, app: ASGIApp, kept: int = MAX_CACHED_KEYS, seconds: float = KEY_LIFETIME) -> None:
         self._app = app
-        self._kept = kept
+        self._max_keys = kept
         self._seconds = seconds
         self._records: OrderedDict[tuple[bytes, str], _Record] = OrderedDict()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        key = Headers(scope=scope).get(HEADER) if scope["type"] == "http" else None
-        if key is None or scope["method"] not in WRITES or scope["path"].endswith(ASKING):
+        key = Headers(scope=scope).get(IDEMPOTENCY_HEADER) if scope["type"] == "http" else None
+        if (
+            key is None
+            or scope["method"] not in WRITE_METHODS
+            or scope["path"].endswith(READ_ONLY_POST_SUFFIXES)
+        ):
             await self._app(scope, receive, send)
             return
         request = Request(scope, receive)
@@ -108,30 +112,33 @@ class IdempotencyKeys:
         except HTTPException as error:
             await http_problem(error)(scope, receive, send)
             return
-        if not 0 < len(key) <= LONGEST:
+        if not 0 < len(key) <= MAX_KEY_LENGTH:
             await _refusal(
-                f"the value of the {HEADER} header must be 1 to {LONGEST} characters long",
+                f"the value of the {IDEMPOTENCY_HEADER} header must be 1 to {MAX_KEY_LENGTH} characters long",
                 HTTPStatus.BAD_REQUEST,
             )(scope, receive, send)
             return
         caller = hashlib.blake2b(request.headers.get("authorization", "").encode(), digest_size=16).digest()
-        await self._once((caller, key), _digest(scope, request.headers, body), body, scope, receive, send)
+        await self._execute_once(
+            (caller, key), _hash_request(scope, request.headers, body), body, scope, receive, send
+        )
 
-    async def _once(
+    async def _execute_once(
         self, key: tuple[bytes, str], digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
         while (record := self._known(key)) is not None:
             if record.request != digest:
                 detail = (
-                    f"the value '{key[1]}' of the {HEADER} header was already used for a different request"
+                    f"the value '{key[1]}' of the {IDEMPOTENCY_HEADER} "
+                    "header was already used for a different request"
                 )
                 await _refusal(detail, HTTPStatus.UNPROCESSABLE_ENTITY)(scope, receive, send)
                 return
             cached_reply = await asyncio.shield(record.answer)
             if cached_reply is not None:
-                await _again(cached_reply, scope, receive, send)
+                await _replay_reply(cached_reply, scope, receive, send)
                 return
-        await self._first(key, digest, body, scope, receive, send)
+        await self._execute_and_cache(key, digest, body, scope, receive, send)
 
     def _known(self, key: tuple[bytes, str]) -> _Record | None:
         oldest = monotonic() - self._seconds
@@ -139,39 +146,41 @@ class IdempotencyKeys:
             self._records.popitem(last=False)
         return self._records.get(key)
 
-    async def _first(
+    async def _execute_and_cache(
         self, key: tuple[bytes, str], digest: bytes, body: bytes, scope: Scope, receive: Receive, send: Send
     ) -> None:
         record = _Record(digest, monotonic(), asyncio.get_running_loop().create_future())
         self._records[key] = record
-        while len(self._records) > self._kept:
+        while len(self._records) > self._max_keys:
             self._records.popitem(last=False)
-        sent = _Answer()
+        sent = _CachedReply()
 
         def begun(operation: OperationView) -> None:
             if not record.answer.done():
-                record.answer.set_result(_Answer(operation.id))
+                record.answer.set_result(_CachedReply(operation.id))
 
         async def noting(message: Message) -> None:
             if message["type"] == "http.response.start":
                 sent.status, sent.headers = message["status"], list(message.get("headers", ()))
-            elif message["type"] == "http.response.body" and len(sent.body) <= ANSWER_MAX:
+            elif message["type"] == "http.response.body" and len(sent.body) <= MAX_CACHED_REPLY_BYTES:
                 sent.body += message.get("body", b"")
             await send(message)
 
         try:
-            await self._app({**scope, BEGUN: begun}, _from(body, receive), noting)
+            await self._app({**scope, OPERATION_CALLBACK_KEY: begun}, _replay_body(body, receive), noting)
         finally:
             if not record.answer.done():
                 cacheable = (
-                    sent.status and sent.status < HTTPStatus.BAD_REQUEST and len(sent.body) <= ANSWER_MAX
+                    sent.status
+                    and sent.status < HTTPStatus.BAD_REQUEST
+                    and len(sent.body) <= MAX_CACHED_REPLY_BYTES
                 )
                 if not cacheable and self._records.get(key) is record:
                     del self._records[key]
                 record.answer.set_result(sent if cacheable else None)
 
 
-def _from(body: bytes, receive: Receive) -> Receive:
+def _replay_body(body: bytes, receive: Receive) -> Receive:
     """Return an ASGI `receive` function that first delivers `body` and then calls `receive`."""
     pending = [body]
 
@@ -183,7 +192,7 @@ def _from(body: bytes, receive: Receive) -> Receive:
     return again
 
 
-def _digest(scope: Scope, headers: Headers, body: bytes) -> bytes:
+def _hash_request(scope: Scope, headers: Headers, body: bytes) -> bytes:
     """Return a hash of a request's method, path, query, preconditions and body.
 
     The hash ignores the `wait` parameter, because that parameter does not affect what the request changes.
@@ -194,9 +203,9 @@ def _digest(scope: Scope, headers: Headers, body: bytes) -> bytes:
     return hashlib.blake2b("\0".join(parts).encode() + b"\0" + body, digest_size=32).digest()
 
 
-async def _again(known: _Answer, scope: Scope, receive: Receive, send: Send) -> None:
+async def _replay_reply(known: _CachedReply, scope: Scope, receive: Receive, send: Send) -> None:
     replayed: dict[str, Any] = {"Idempotent-Replayed": "true"}
-    response = await _operation(known.operation, scope) if known.operation is not None else None
+    response = await _reply_with_operation(known.operation, scope) if known.operation is not None else None
     if response is None:
         response = Response(known.body, known.status)
         response.raw_headers = list(known.headers)
@@ -204,7 +213,7 @@ async def _again(known: _Answer, scope: Scope, receive: Receive, send: Send) -> 
     await response(scope, receive, send)
 
 
-async def _operation(operation_id: str, scope: Scope) -> Response:
+async def _reply_with_operation(operation_id: str, scope: Scope) -> Response:
     """Reply to a retried request with the current state of the original operation.
 
     If the retry has a `wait` parameter, first wait up to that many seconds for the operation to end.
@@ -215,7 +224,8 @@ async def _operation(operation_id: str, scope: Scope) -> Response:
         operation = await in_thread(waiting, lambda: host.operations.get(operation_id))
     except NotFound as error:
         detail = (
-            f"a request with the same {HEADER} header already started operation {operation_id}, but the "
+            f"a request with the same {IDEMPOTENCY_HEADER} header already "
+            f"started operation {operation_id}, but the "
             "daemon no longer has a record of that operation"
         )
         return _refusal(detail, HTTPStatus.CONFLICT, error.remedy)

@@ -18,32 +18,32 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.settings import Settings
 
-BODY_MAX = 32 * 2**20
+MAX_BODY_BYTES = 32 * 2**20
 """The maximum size of a request body in bytes.
 
 A topology document with 10,000 namespaces and their source locations needs about 3 MiB.
 """
 
-VIEWER_BODY_MAX = 4 * 2**20
+MAX_VIEWER_BODY_BYTES = 4 * 2**20
 """The maximum size in bytes of a request body from a caller with the viewer role.
 
 A viewer cannot apply a topology, but one viewer token can request many plans at the same time.
 """
 
-UNREAD_MAX = 2 * BODY_MAX
+MAX_DISCARDED_BYTES = 2 * MAX_BODY_BYTES
 """The server discards at most this many bytes of a refused request body before it disconnects."""
 
-BODY_RATE = 50_000
+MIN_BODY_RATE = 50_000
 """The minimum upload rate of a request body in bytes per second, after an initial grace period."""
 
-PEERS_KEPT = 4096
+MAX_BUCKETS = 4096
 """The maximum number of token buckets in a rate limiter.
 
 The least recently used bucket is evicted. Unless there are very many clients, that bucket has already
 refilled.
 """
 
-SITE_PREFIX = 64
+CLIENT_PREFIX_LENGTH = 64
 """The prefix length by which IPv6 clients are grouped for rate and connection limits.
 
 A client with one IPv6 address usually controls the whole /64 (RFC 7421).
@@ -55,7 +55,7 @@ class ApiLimits:
     """The timeouts, in seconds, and the request and connection limits of the API server.
 
     `head` is the timeout for the request headers, counted from their first byte or from the start of the
-    connection. `body` is the grace period before `BODY_RATE` applies. `write` is the timeout for a client
+    connection. `body` is the grace period before `MIN_BODY_RATE` applies. `write` is the timeout for a client
     that has stopped reading.
 
     `connections` limits the connections of each listener. `rate` is the number of requests per second for
@@ -91,7 +91,9 @@ def site_of(address: str) -> str:
     client_ip = ip_address(address.partition("%")[0])
     if not isinstance(client_ip, IPv6Address):
         return str(client_ip)
-    return str(client_ip.ipv4_mapped or IPv6Address(int(client_ip) >> SITE_PREFIX << SITE_PREFIX))
+    return str(
+        client_ip.ipv4_mapped or IPv6Address(int(client_ip) >> CLIENT_PREFIX_LENGTH << CLIENT_PREFIX_LENGTH)
+    )
 
 
 class Buckets:
@@ -117,7 +119,7 @@ class Buckets:
         allowed = tokens >= 1
         tokens -= 1 if allowed else 0
         self._known[key] = tokens, now
-        if len(self._known) > PEERS_KEPT:
+        if len(self._known) > MAX_BUCKETS:
             self._known.popitem(last=False)
         return 0.0 if allowed else (1 - tokens) / self.rate
 
@@ -157,7 +159,7 @@ class BodyLimit:
     This middleware must run after authentication, because viewers have a lower limit.
     """
 
-    def __init__(self, app: ASGIApp, limit: int = BODY_MAX) -> None:
+    def __init__(self, app: ASGIApp, limit: int = MAX_BODY_BYTES) -> None:
         self._app = app
         self._limit = limit
 
@@ -169,7 +171,7 @@ class BodyLimit:
         declared = headers.get("content-length", "")
         declared_length = int(declared) if declared.isdigit() else 0
         caller = scope["state"]["caller"]
-        limit = min(self._limit, VIEWER_BODY_MAX) if caller.role is Role.VIEWER else self._limit
+        limit = min(self._limit, MAX_VIEWER_BODY_BYTES) if caller.role is Role.VIEWER else self._limit
         received = 0
 
         async def limited() -> Message:

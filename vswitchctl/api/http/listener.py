@@ -22,16 +22,16 @@ from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.protocol import BoundedProtocol
 from vswitchctl.api.http.tls import Telling
 
-RETRY_SECONDS = 1.0
+ACCEPT_RETRY_INTERVAL = 1.0
 """The delay in seconds before accept() is retried after a shortage of descriptors or memory.
 
 No event signals the end of such a shortage. asyncio uses the same delay.
 """
 
-COMPLAINT_SECONDS = 10.0
+WARNING_INTERVAL = 10.0
 """The minimum number of seconds between two log warnings about refused connections."""
 
-KEEP_IDLE = 30
+KEEPALIVE_IDLE_SECONDS = 30
 """The number of idle seconds before the first TCP keepalive probe. See tcp(7)."""
 
 _log = logging.getLogger(__name__)
@@ -58,11 +58,11 @@ class Door:
     def __init__(self, listener: Listener, limits: ApiLimits) -> None:
         self._listener = listener
         self._limits = limits
-        self._all = Slots(limits.connections)
+        self._total_slots = Slots(limits.connections)
         self._each = Slots(limits.connections_per_peer)
         self._tasks: set[asyncio.Task[None]] = set()
         self._accepting: asyncio.Task[None] | None = None
-        self._complained = -COMPLAINT_SECONDS
+        self._last_warning_at = -WARNING_INTERVAL
 
     def open(self) -> None:
         self._accepting = asyncio.get_running_loop().create_task(self._accept())
@@ -86,7 +86,7 @@ class Door:
                 continue  # The client disconnected before the server accepted the connection.
             except OSError as error:
                 _log.error("cannot accept connections: %s", error.strerror)
-                await asyncio.sleep(RETRY_SECONDS)
+                await asyncio.sleep(ACCEPT_RETRY_INTERVAL)
                 continue
             task = loop.create_task(self._serve(connection))
             self._tasks.add(task)
@@ -101,14 +101,14 @@ class Door:
             return
         site = site_of(peer.address) if peer.address else ""
         # The per-client connection limit does not apply to local processes on the Unix socket.
-        if not self._all.free("") or (site and not self._each.free(site)):
+        if not self._total_slots.free("") or (site and not self._each.free(site)):
             connection.close()
-            self._complain(f"closed a connection from client {peer}: too many connections are open")
+            self._log_warning(f"closed a connection from client {peer}: too many connections are open")
             return
-        with self._all.held(""), self._each.held(site):
-            await self._let_in(connection, peer)
+        with self._total_slots.held(""), self._each.held(site):
+            await self._run_connection(connection, peer)
 
-    async def _let_in(self, connection: socket.socket, peer: Peer) -> None:
+    async def _run_connection(self, connection: socket.socket, peer: Peer) -> None:
         loop = asyncio.get_running_loop()
         ended = asyncio.Event()
 
@@ -133,21 +133,21 @@ class Door:
         except OSError as error:
             # The TLS handshake failed or timed out, or the client disconnected. The transport closes the
             # socket.
-            certificate_error = _wrong_certificate(error)
+            certificate_error = _describe_certificate_error(error)
             if certificate_error:
-                self._complain(f"refused a connection from client {peer}: {certificate_error}")
+                self._log_warning(f"refused a connection from client {peer}: {certificate_error}")
             _log.debug("cannot establish a connection with client %s: %s", peer, error)
             return
         await ended.wait()
 
-    def _complain(self, text: str) -> None:
+    def _log_warning(self, text: str) -> None:
         now = time.monotonic()
-        if now - self._complained >= COMPLAINT_SECONDS:
-            self._complained = now
+        if now - self._last_warning_at >= WARNING_INTERVAL:
+            self._last_warning_at = now
             _log.warning("%s", text)
 
 
-def _wrong_certificate(error: OSError) -> str:
+def _describe_certificate_error(error: OSError) -> str:
     """Describe the client certificate error that ended a TLS handshake. Return '' for other errors."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"the client certificate was rejected: {error.verify_message}"
@@ -161,5 +161,5 @@ def tcp_peer(connection: socket.socket) -> Peer:
     Keepalive detects a lost client even while the server has no data to send.
     """
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEP_IDLE)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_SECONDS)
     return Peer(address=str(connection.getpeername()[0]))

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     """Do nothing. This is the default `abort` callback of a `Peer` that has no connection."""
 
 
@@ -21,7 +21,7 @@ class Peer:
 
     uid: int | None = None
     address: str = ""
-    abort: Callable[[], None] = _nothing
+    abort: Callable[[], None] = _do_nothing
     host: str = ""
 
     def __str__(self) -> str:

@@ -18,7 +18,7 @@ from typing import Any
 import h11
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from vswitchctl.api.http.limits import BODY_RATE, UNREAD_MAX, ApiLimits
+from vswitchctl.api.http.limits import MAX_DISCARDED_BYTES, MIN_BODY_RATE, ApiLimits
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.problems import MEDIA_TYPE
 from vswitchctl.model.views.common import Problem
@@ -58,14 +58,14 @@ class BoundedProtocol(H11Protocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         peer: Peer = self.app_state["peer"]
-        host = _host(transport.get_extra_info("peercert"))
+        host = _read_common_name(transport.get_extra_info("peercert"))
         self.app_state = {**self.app_state, "peer": Peer(peer.uid, peer.address, transport.abort, host)}
         self._follow()
 
     def data_received(self, data: bytes) -> None:
         self._received += len(data)
         super().data_received(data)
-        if self._step is Step.BODY and self._received > UNREAD_MAX:
+        if self._step is Step.BODY and self._received > MAX_DISCARDED_BYTES:
             self.transport.abort()
         self._follow()
 
@@ -124,7 +124,7 @@ class BoundedProtocol(H11Protocol):
         The timeout for a request body grows with the number of bytes received.
         """
         if self._step is Step.BODY:
-            return self._limits.body + self._received / BODY_RATE
+            return self._limits.body + self._received / MIN_BODY_RATE
         return self._limits.head if self._step is Step.HEAD else self._limits.write
 
     def _look(self) -> None:
@@ -153,19 +153,19 @@ class BoundedProtocol(H11Protocol):
     def _refuse(self, status: HTTPStatus, detail: str, remedy: str) -> None:
         """Send an error reply without waiting for the complete request, and close the connection."""
         self.transport.write(
-            _answer(Problem(title=status.phrase, status=status, detail=detail, remedy=remedy))
+            _encode_problem_reply(Problem(title=status.phrase, status=status, detail=detail, remedy=remedy))
         )
         self.transport.close()
         self._follow()
 
 
-def _host(certificate: dict[str, Any] | None) -> str:
+def _read_common_name(certificate: dict[str, Any] | None) -> str:
     """Return the common name in a verified client certificate, or '' if there is no certificate."""
     names = [value for names in (certificate or {}).get("subject", ()) for value in names]
     return next((value for name, value in names if name == "commonName"), "")
 
 
-def _answer(problem: Problem) -> bytes:
+def _encode_problem_reply(problem: Problem) -> bytes:
     body = problem.model_dump_json().encode()
     status = HTTPStatus(problem.status)
     head = (

@@ -62,7 +62,7 @@ class CutShort:
             await problem_response(problem_of(error), {"Retry-After": "1"})(scope, receive, send)
 
 
-GRACE_SECONDS = int(scaled(2))
+SHUTDOWN_TIMEOUT = int(scaled(2))
 """The number of seconds that open requests may continue after the server begins to shut down.
 
 Without this limit, a progress stream could delay the shutdown for minutes.
@@ -147,7 +147,7 @@ class ApiServer:
         """
         self.path = socket_path
         self.ready = threading.Event()
-        self._tell_ready = ready
+        self._ready_callback = ready
         with ExitStack() as bound:
             listeners = [listener for tcp_config in tcp for listener in _bind_tcp(tcp_config, bound)]
             self.addresses = [listening.getsockname()[:2] for listening, _ in listeners]
@@ -164,7 +164,7 @@ class ApiServer:
             access_log=False,
             proxy_headers=False,
             server_header=False,
-            timeout_graceful_shutdown=GRACE_SECONDS,
+            timeout_graceful_shutdown=SHUTDOWN_TIMEOUT,
         )
         self._server = _Uvicorn(config, limits or ApiLimits(), self._on_ready)
         self._server.listeners = [(self._socket, None), *listeners]
@@ -178,8 +178,8 @@ class ApiServer:
 
     def _on_ready(self) -> None:
         self.ready.set()
-        if self._tell_ready is not None:
-            self._tell_ready()
+        if self._ready_callback is not None:
+            self._ready_callback()
 
     def stop(self) -> None:
         """Begin the shutdown, and remove the socket file. Open requests still receive their replies."""

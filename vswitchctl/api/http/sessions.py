@@ -46,9 +46,9 @@ class Sessions:
 
     def _changed(self) -> None:
         if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(self._sweep)
+            self._loop.call_soon_threadsafe(self._abort_invalid_sessions)
 
-    def _sweep(self) -> None:
+    def _abort_invalid_sessions(self) -> None:
         for token in [token for token in self._open if not self._tokens.valid(token)]:
             for peer in list(self._open[token]):
                 peer.abort()

@@ -13,7 +13,7 @@ from typing import Any
 
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.pki.private_file import check_private
-from vswitchctl.pki.reloading import OfFiles
+from vswitchctl.pki.reloading import FileBackedCache
 
 LOG = logging.getLogger(__name__)
 
@@ -23,7 +23,7 @@ CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
 TLS 1.3 needs no such list, because all its ciphers have both properties.
 """
 
-MAKE_ONE = (
+CREATE_CERTIFICATE_REMEDY = (
     "to create a certificate and a key, run 'vswitchctl pki init' and then 'vswitchctl pki issue --here'"
 )
 
@@ -67,9 +67,9 @@ class TlsFiles:
                     f"the setting {self.setting} needs a certificate, but the file {self.certificate} does "
                     "not exist or is not a regular file"
                 ),
-                MAKE_ONE,
+                CREATE_CERTIFICATE_REMEDY,
             )
-        check_private(self.key, "the key", MAKE_ONE)
+        check_private(self.key, "the key", CREATE_CERTIFICATE_REMEDY)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_ciphers(CIPHERS)
@@ -82,29 +82,29 @@ class TlsFiles:
         except (ssl.SSLError, OSError) as error:
             raise UserError(
                 f"cannot load the certificate {self.certificate} with the private key {self.key}: {error}",
-                MAKE_ONE,
+                CREATE_CERTIFICATE_REMEDY,
             ) from error
         if self.clients is not None:
-            self._want_clients(context, self.clients)
+            self._require_client_certificates(context, self.clients)
         return context
 
-    def _want_clients(self, context: ssl.SSLContext, authority: Path) -> None:
+    def _require_client_certificates(self, context: ssl.SSLContext, authority: Path) -> None:
         try:
             context.load_verify_locations(authority)
         except (ssl.SSLError, OSError) as error:
             raise UserError(
                 (f"cannot load the CA certificate {authority} for the setting {self.setting}: {error}"),
-                MAKE_ONE,
+                CREATE_CERTIFICATE_REMEDY,
             ) from error
         context.verify_mode = ssl.CERT_REQUIRED
 
-    def fresh(self) -> OfFiles[ssl.SSLContext]:
+    def fresh(self) -> FileBackedCache[ssl.SSLContext]:
         """Return a callable that provides the SSL context and reloads it when the TLS files change.
 
         Open connections keep their original context.
         """
         clients = () if self.clients is None else (self.clients,)
-        return OfFiles(self.context, (self.certificate, self.key, *clients))
+        return FileBackedCache(self.context, (self.certificate, self.key, *clients))
 
 
 class Telling:

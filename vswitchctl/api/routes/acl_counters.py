@@ -11,7 +11,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
-LONGEST_WAIT = 5.0
+MAX_LOG_WAIT = 5.0
 """The maximum number of seconds that a long-polling request waits for a new ACL log line.
 
 This value also limits how long a thread keeps waiting after its client has disconnected.
@@ -25,7 +25,7 @@ Wait = Annotated[
     float,
     Query(
         ge=0,
-        le=LONGEST_WAIT,
+        le=MAX_LOG_WAIT,
         description="The number of seconds to wait for a new log line if there are no lines to return.",
     ),
 ]

@@ -13,20 +13,20 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.routes.hosts import own_views, read_others
 from vswitchctl.diagnostics.doctor import hosts
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.doctor import FindingView
 
 router = noun_router("doctor", "/doctor")
 
 
-def _compared(request: Request, host: HostDep) -> tuple[FindingView, ...]:
+def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
     """Compare this host with the other hosts, and return the problems that the comparison reveals."""
     peers, requested_at = peers_of(request), time.time()
     if is_of_one(request):
         return ()
     try:
         stored_hosts = peers.known()
-        replies = peers.ask_all(Question(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
+        replies = peers.ask_all(PeerRequest(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
     except VswitchctlError:
         # The intent database has never been read. Another check already reports that problem.
         return ()
@@ -36,7 +36,7 @@ def _compared(request: Request, host: HostDep) -> tuple[FindingView, ...]:
 
 @router.get("")
 async def doctor(
-    host: HostDep, waiting: WaitingDep, compared: Annotated[tuple[FindingView, ...], Depends(_compared)]
+    host: HostDep, waiting: WaitingDep, compared: Annotated[tuple[FindingView, ...], Depends(_compare_hosts)]
 ) -> tuple[FindingView, ...]:
     """Diagnose the host. The reply lists each problem with its remedy, and the checks that passed."""
     return *await in_thread(waiting, host.doctor), *compared

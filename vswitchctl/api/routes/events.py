@@ -17,21 +17,21 @@ from vswitchctl.api.pagination import array
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
-HEARTBEAT = 15.0
+HEARTBEAT_INTERVAL = 15.0
 """The number of idle seconds after which the event stream sends an SSE comment as a heartbeat.
 
 The heartbeat lets the client and the server detect a lost connection.
 """
 
-FOLLOWERS = 1000
+MAX_SUBSCRIBERS = 1000
 """The maximum number of clients that may follow the event stream at the same time.
 
 Each client needs one task, which holds a sequence number and at most one batch of events.
 """
 
-LATEST_MAX, SECONDS_MAX = 1000, 366 * 86400
+MAX_LATEST_EVENTS, MAX_EVENT_AGE = 1000, 366 * 86400
 
 router = noun_router("events")
 
@@ -52,7 +52,9 @@ async def _kinds(
     kinds = frozenset(word.strip() for text in kind or () for word in text.split(",") if word.strip())
     valid_kinds = sorted({*SUBJECTS, *(event_kind.value for event_kind in EventKind)})
     for name in kinds - set(valid_kinds):
-        raise UserError(f"unknown event kind '{name}'", one_of(name, valid_kinds, "the event kinds are:"))
+        raise UserError(
+            f"unknown event kind '{name}'", suggest_name(name, valid_kinds, "the event kinds are:")
+        )
     return kinds
 
 
@@ -76,7 +78,7 @@ async def _filter(
     return EventFilter(kinds, topology, entity)
 
 
-async def _start(
+async def _resume_position(
     host: HostDep,
     after: Annotated[
         int | None,
@@ -104,13 +106,16 @@ def latest_events(
     host: HostDep,
     kinds: KindsDep,
     latest: Annotated[
-        int, Query(ge=1, le=LATEST_MAX, description="The maximum number of events to return from each host.")
+        int,
+        Query(
+            ge=1, le=MAX_LATEST_EVENTS, description="The maximum number of events to return from each host."
+        ),
     ] = 100,
     seconds: Annotated[
         int | None,
         Query(
             ge=1,
-            le=SECONDS_MAX,
+            le=MAX_EVENT_AGE,
             description=(
                 "The maximum age of the events in seconds. Each host measures the age with its own clock."
             ),
@@ -148,7 +153,7 @@ async def events(
     request: Request,
     host: HostDep,
     chosen: Annotated[EventFilter, Depends(_filter)],
-    start: Annotated[int, Depends(_start)],
+    start: Annotated[int, Depends(_resume_position)],
     format: Annotated[  # The name `format` shadows a builtin, but clients use it as the query parameter.
         Format,
         Query(
@@ -167,22 +172,22 @@ async def events(
     """
     journal = host.acl_log.journal
     if format == "sse":
-        if journal.followers >= FOLLOWERS:
+        if journal.followers >= MAX_SUBSCRIBERS:
             raise RetryableError(
-                f"cannot open another event stream: the limit of {FOLLOWERS} clients has been reached",
+                f"cannot open another event stream: the limit of {MAX_SUBSCRIBERS} clients has been reached",
                 "close some event streams, or read the stored events with ?format=json",
             )
         stream = _stream(journal, chosen, start, request.app.state.bells)
         return StreamingResponse(
             stream, media_type="text/event-stream", headers={"Cache-Control": "no-store"}
         )
-    lines = (event.line for batch in _kept(journal, chosen, start) for event in batch.events)
+    lines = (event.line for batch in _read_stored_batches(journal, chosen, start) for event in batch.events)
     if format == "json":
         return StreamingResponse(array(lines), media_type="application/json")
     return StreamingResponse((f"{line}\n" for line in lines), media_type="application/x-ndjson")
 
 
-def _kept(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBatch]:
+def _read_stored_batches(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBatch]:
     batch = journal.after(start, chosen)
     yield batch
     while batch.more:
@@ -190,7 +195,7 @@ def _kept(journal: Journal, chosen: EventFilter, start: int) -> Iterator[EventBa
         yield batch
 
 
-class _Bell:
+class _EventNotifier:
     """Wakes all event streams in one event loop when the journal receives new events.
 
     A burst of events causes only one wake-up, and no thread has to wait for events.
@@ -198,7 +203,7 @@ class _Bell:
 
     def __init__(self, journal: Journal) -> None:
         self._loop = asyncio.get_running_loop()
-        self._rung = False
+        self._wake_pending = False
         self._next = asyncio.Event()
         self._end = journal.follow(self._wake)
 
@@ -215,14 +220,14 @@ class _Bell:
 
     def _wake(self) -> None:
         """Schedule a wake-up of the event streams. Any thread may call this method."""
-        if not self._rung:
-            self._rung = True
+        if not self._wake_pending:
+            self._wake_pending = True
             # RuntimeError means that the event loop is closed, so there are no streams to wake.
             with contextlib.suppress(RuntimeError):
-                self._loop.call_soon_threadsafe(self._ring)
+                self._loop.call_soon_threadsafe(self._wake_streams)
 
-    def _ring(self) -> None:
-        self._rung = False
+    def _wake_streams(self) -> None:
+        self._wake_pending = False
         woken, self._next = self._next, asyncio.Event()
         woken.set()
 
@@ -234,15 +239,15 @@ class Bells:
     """
 
     def __init__(self) -> None:
-        self._bell: _Bell | None = None
+        self._notifier: _EventNotifier | None = None
         self._users = 0
 
     @contextlib.contextmanager
-    def bell(self, journal: Journal) -> Iterator[_Bell]:
-        if self._bell is None:
-            self._bell = _Bell(journal)
+    def bell(self, journal: Journal) -> Iterator[_EventNotifier]:
+        if self._notifier is None:
+            self._notifier = _EventNotifier(journal)
         self._users += 1
-        bell = self._bell
+        bell = self._notifier
         journal.joined(1)
         try:
             yield bell
@@ -251,7 +256,7 @@ class Bells:
             journal.joined(-1)
             if not self._users:
                 bell.end()
-                self._bell = None
+                self._notifier = None
 
 
 async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bells) -> AsyncIterator[str]:
@@ -267,12 +272,12 @@ async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bell
             wakeup = notifier.next
             batch = journal.after(batch.last, chosen, reported=batch.told)
             if batch.events:
-                yield "".join(_message(journal, event) for event in batch.events)
-            elif not batch.more and not await _within(wakeup, HEARTBEAT):
+                yield "".join(_format_sse_message(journal, event) for event in batch.events)
+            elif not batch.more and not await _wait_for_event(wakeup, HEARTBEAT_INTERVAL):
                 yield ": alive\n\n"
 
 
-async def _within(coming: asyncio.Event, seconds: float) -> bool:
+async def _wait_for_event(coming: asyncio.Event, seconds: float) -> bool:
     try:
         await asyncio.wait_for(coming.wait(), seconds)
     except TimeoutError:
@@ -280,5 +285,5 @@ async def _within(coming: asyncio.Event, seconds: float) -> bool:
     return True
 
 
-def _message(journal: Journal, event: EventView) -> str:
+def _format_sse_message(journal: Journal, event: EventView) -> str:
     return f"id: {journal.life}-{event.number}\nevent: {event.kind}\ndata: {event.line}\n\n"

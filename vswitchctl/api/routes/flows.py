@@ -11,22 +11,22 @@ from fastapi import Depends, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
-from vswitchctl.api.fan_out import HEADER, unreachable
+from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, unreachable
 from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.pagination import LINK, PAGE_MAX, array, chunks, next_link, wants_lines
+from vswitchctl.api.pagination import LINK_HEADER_SCHEMA, MAX_PAGE_SIZE, array, chunks, next_link, wants_lines
 from vswitchctl.api.roles import access
-from vswitchctl.cluster.api_errors import UNREACHABLE
+from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 router = noun_router("flows", "/flows")
 
-WINDOW_MAX = 60.0
+MAX_RATE_WINDOW = 60.0
 
-MOST = 2**31
+MAX_FLOW_LIMIT = 2**31
 """The maximum value of the `limit` parameter. No switch has this many flows."""
 
 Format = Literal["json", "ndjson", "ofctl"]
@@ -38,7 +38,7 @@ MEDIA_TYPES: dict[Format, str] = {
 }
 
 
-Asked = tuple[FlowQuery, FlowSort | None, Cursor | None]
+FlowParameters = tuple[FlowQuery, FlowSort | None, Cursor | None]
 """The parsed parameters of a flow request: the query, the requested sort order and the cursor."""
 
 
@@ -138,11 +138,11 @@ async def _query(
         int | None,
         Query(
             ge=1,
-            le=MOST,
+            le=MAX_FLOW_LIMIT,
             description=(
-                f"The maximum number of flows to return. With a limit of up to {PAGE_MAX}, the reply is "
+                f"The maximum number of flows to return. With a limit of up to {MAX_PAGE_SIZE}, the reply is "
                 "one page, and the `Link` header points to the next page. With a limit above "
-                f"{PAGE_MAX}, the reply is not divided into pages."
+                f"{MAX_PAGE_SIZE}, the reply is not divided into pages."
             ),
         ),
     ] = None,
@@ -160,11 +160,11 @@ async def _query(
         float | None,
         Query(
             gt=0,
-            le=WINDOW_MAX,
+            le=MAX_RATE_WINDOW,
             description="Measure the traffic rate of each flow over this number of seconds.",
         ),
     ] = None,
-) -> Asked:
+) -> FlowParameters:
     query = FlowQuery(
         bridge, table, topology, tenant, network, port, entity, acl, rule, cookie,
         tuple(match or ()), packet, source, sort or "table", limit, window,
@@ -179,7 +179,7 @@ async def _query(
     responses={
         200: {
             "description": "The list of flows. If you set `fields`, each flow contains only those fields.",
-            "headers": {"Link": LINK, UNREACHABLE: HEADER},
+            "headers": {"Link": LINK_HEADER_SCHEMA, UNREACHABLE_HOSTS_HEADER: UNREACHABLE_HEADER_SCHEMA},
             "content": {
                 "application/x-ndjson": {"schema": {"$ref": "#/components/schemas/FlowView"}},
                 "text/plain": {"schema": {"type": "string"}},
@@ -193,7 +193,7 @@ async def flows(
     host: HostDep,
     tenant: TenantDep,
     waiting: WaitingDep,
-    asked: Annotated[Asked, Depends(_query)],
+    asked: Annotated[FlowParameters, Depends(_query)],
     fields: Annotated[
         str | None,
         Query(
@@ -220,14 +220,14 @@ async def flows(
         format = "ndjson" if wants_lines(request) else "json"
     if sort is None and format == "ndjson" and query.limit is None and after is None:
         query = replace(query, sort="none")
-    chosen = None if fields is None else _chosen(fields)
+    chosen = None if fields is None else _parse_fields(fields)
     own = (tenant or host.flows).flows
 
     def answer() -> Response:
         result = flows_of_hosts(request, own, query, after)
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
         headers |= {} if result.cursor is None else next_link(request, result.cursor)
-        lines = map(ofctl_line, result.views) if format == "ofctl" else _documents(result.views, chosen)
+        lines = map(ofctl_line, result.views) if format == "ofctl" else _serialize_flows(result.views, chosen)
         pieces = array(lines) if format == "json" else (line + "\n" for line in lines)
         return _response(chunks(pieces), MEDIA_TYPES[format], headers)
 
@@ -245,19 +245,19 @@ def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str])
     return StreamingResponse(chain(first, parts), media_type=media_type, headers=headers)
 
 
-def _chosen(fields: str) -> set[str]:
+def _parse_fields(fields: str) -> set[str]:
     valid_fields = list(FlowView.model_fields)
     wanted = [name.strip() for name in fields.split(",") if name.strip()]
     for name in wanted:
         if name not in valid_fields:
             raise UserError(
                 f"flows do not have a field named '{name}'",
-                one_of(name, valid_fields, "the fields are:") or ", ".join(valid_fields),
+                suggest_name(name, valid_fields, "the fields are:") or ", ".join(valid_fields),
             )
     return set(wanted)
 
 
-def _documents(views: Iterable[FlowView], chosen: set[str] | None) -> Iterator[str]:
+def _serialize_flows(views: Iterable[FlowView], chosen: set[str] | None) -> Iterator[str]:
     return (view.model_dump_json(include=chosen) for view in views)
 
 

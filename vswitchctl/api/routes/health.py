@@ -23,7 +23,7 @@ from vswitchctl.diagnostics.doctor.site_status import site_status
 from vswitchctl.diagnostics.health.other_hosts import missing_host
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.doctor import FindingView
@@ -71,8 +71,8 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
         stored_hosts, intent = peers.known(), host.store.read()
     peer_names = stored_hosts.keys() - {host.name} if all_hosts else set()
     health_replies, part_replies = (
-        _ask(peers, peer_names, "/health"),
-        _ask(peers, peer_names, "/topologies:parts"),
+        _query_peers(peers, peer_names, "/health"),
+        _query_peers(peers, peer_names, "/topologies:parts"),
     )
     health = [*host.health.views(), *_health_of_others(health_replies)]
     if all_hosts:
@@ -85,7 +85,7 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     # the outage after long timeouts.
     stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
     findings = _diagnose(host, peers, stored_hosts, {host.name, *peer_names} - stopped)
-    parts = [*host.inventory.parts(), *_results(part_replies, PartView)] if intent else []
+    parts = [*host.inventory.parts(), *_parse_successful_replies(part_replies, PartView)] if intent else []
     reported = {(part.topology, part.host) for part in parts}
     silent_topologies = {
         name
@@ -110,8 +110,8 @@ def _diagnose(
     peer_names = hosts - {host.name}
     asked_at = time.time()
     doctor_replies, host_replies = (
-        _ask(peers, peer_names, "/doctor", DOCTOR_TIMEOUT),
-        _ask(peers, peer_names, "/hosts"),
+        _query_peers(peers, peer_names, "/doctor", DOCTOR_TIMEOUT),
+        _query_peers(peers, peer_names, "/hosts"),
     )
     findings: list[FindingView] = []
     if host.name in hosts:
@@ -136,13 +136,13 @@ def _diagnose(
     return findings
 
 
-def _ask(
+def _query_peers(
     peers: Peers, hosts: set[str], path: str, timeout: float = HEALTH_TIMEOUT
 ) -> Mapping[str, Future[Reply]]:
-    return peers.ask_all(Question(f"{PREFIX}{path}", seconds=timeout), hosts)
+    return peers.ask_all(PeerRequest(f"{PREFIX}{path}", seconds=timeout), hosts)
 
 
-def _results(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
+def _parse_successful_replies(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
     """Yield the items in the hosts' replies. Skip failed hosts, which the health check reports."""
     for reply in replies.values():
         with suppress(VswitchctlError):

@@ -7,26 +7,26 @@ from typing import Annotated
 from fastapi import Path, Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep
-from vswitchctl.api.http.conditional import GENERATION_MAX, TAGGED, IfNoneMatch, represented
+from vswitchctl.api.http.conditional import ETAG_RESPONSES, MAX_GENERATION, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.topology_validation import check, known
-from vswitchctl.api.write_replies import ACCEPTED, CreateDep
+from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, CreateDep
 from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.topology import TopologyDocument
 
 router = noun_router("history", "/topologies")
 
-Number = Annotated[
+GenerationNumber = Annotated[
     int,
-    Path(ge=1, le=GENERATION_MAX, description="The number of a generation in the history of the topology."),
+    Path(ge=1, le=MAX_GENERATION, description="The number of a generation in the history of the topology."),
 ]
-Wanted = Annotated[
-    int, Query(ge=1, le=GENERATION_MAX, description="The number of the earlier generation to roll back to.")
+RollbackTarget = Annotated[
+    int, Query(ge=1, le=MAX_GENERATION, description="The number of the earlier generation to roll back to.")
 ]
 
 
-CHANGES_MAX = 1000
+MAX_LATEST_CHANGES = 1000
 
 
 @router.get(":history")
@@ -36,7 +36,7 @@ def latest_changes(
         int,
         Query(
             ge=1,
-            le=CHANGES_MAX,
+            le=MAX_LATEST_CHANGES,
             description="The number of generations to return. The most recent generations are selected.",
         ),
     ] = 50,
@@ -55,12 +55,12 @@ def history(topology: str, host: HostDep) -> tuple[GenerationView, ...]:
     "/{topology}/history/{generation}",
     response_model=TopologyDocument,
     operation_id="get_generation",
-    **TAGGED,
+    **ETAG_RESPONSES,
 )
 def generation(
     request: Request,
     topology: str,
-    generation: Number,
+    generation: GenerationNumber,
     host: HostDep,
     if_none_match: IfNoneMatch = None,
 ) -> Response:
@@ -75,8 +75,8 @@ def confirm(topology: str, host: HostDep) -> GenerationView:
     return host.writer.confirm(topology)
 
 
-@router.post("/{topology}:rollback", operation_id="rollback_topology", **ACCEPTED)
-async def rollback(topology: str, generation: Wanted, write: CreateDep) -> Response:
+@router.post("/{topology}:rollback", operation_id="rollback_topology", **WRITE_ROUTE_OPTIONS)
+async def rollback(topology: str, generation: RollbackTarget, write: CreateDep) -> Response:
     """Roll back a topology on all hosts by applying an earlier document as a new generation.
 
     A rollback also restores a destroyed topology, if the history of the topology is still stored.

@@ -17,7 +17,7 @@ from vswitchctl.api.fan_out import EverywhereDep, is_of_one, outcome, parsed, pe
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.cluster.api_errors import Reply
-from vswitchctl.diagnostics.doctor.hosts import followers
+from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.common import Status
@@ -26,30 +26,32 @@ from vswitchctl.model.views.inventory import HostView
 router = noun_router("hosts", "/hosts")
 
 
-Known = Mapping[str, StoredHost]
+StoredHosts = Mapping[str, StoredHost]
 
 
-def _known(request: Request) -> Known:
+def _get_stored_hosts(request: Request) -> StoredHosts:
     return peers_of(request).known()
 
 
-def _others(request: Request, known: Annotated[Known, Depends(_known)]) -> tuple[HostView, ...]:
+def _query_other_hosts(
+    request: Request, known: Annotated[StoredHosts, Depends(_get_stored_hosts)]
+) -> tuple[HostView, ...]:
     peers = peers_of(request)
     others = () if is_of_one(request) else known.keys() - {peers.host}
     return read_others(known, peers.ask_all(question_of(request, "limit", "cursor"), others))
 
 
-def read_others(known: Known, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
+def read_others(known: StoredHosts, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
     """Return the state that each other host reports, or its last known state if it does not reply."""
     parts = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
     return tuple(
         view
         for host, part in parts.items()
-        for view in (_silent(known[host], part) if isinstance(part, VswitchctlError) else part)
+        for view in (_last_known_state(known[host], part) if isinstance(part, VswitchctlError) else part)
     )
 
 
-def _awaited(host: Host, known: Set[str]) -> Iterator[HostView]:
+def _never_connected_hosts(host: Host, known: Set[str]) -> Iterator[HostView]:
     """Yield the hosts that a topology uses but that have never connected to the intent database."""
     topologies_by_host: dict[str, list[str]] = {}
     for view in host.inventory.topologies():
@@ -66,7 +68,7 @@ f"{config_file.FILE}, then run: vswitchctl restart"
         )  # fmt: skip
 
 
-def _silent(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
+def _last_known_state(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
     """Yield the last known state of a host that does not reply."""
     yield HostView(
         name=host.name, status=Status.STALE, reason=str(error), reachable=False, address=host.address,
@@ -74,7 +76,7 @@ def _silent(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
     )  # fmt: skip
 
 
-def own_views(host: Host, known: Known) -> list[HostView]:
+def own_views(host: Host, known: StoredHosts) -> list[HostView]:
     """Return the state of the local host, including its address, database ID and current time."""
     now = time.time()
     return [
@@ -85,12 +87,12 @@ def own_views(host: Host, known: Known) -> list[HostView]:
     ]
 
 
-def _compared(views: tuple[HostView, ...]) -> Iterator[HostView]:
+def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
     """Mark hosts as failed if they use different intent databases (split brain).
 
     This failure overrides the status that each host reports for itself.
     """
-    hosts_by_database = followers({view.name: (view.database, view.address) for view in views})
+    hosts_by_database = group_hosts_by_cluster({view.name: (view.database, view.address) for view in views})
     for view in views:
         others = [host for hosts in hosts_by_database.values() if view.name not in hosts for host in hosts]
         if len(hosts_by_database) < 2 or not any(view.name in hosts for hosts in hosts_by_database.values()):
@@ -108,8 +110,8 @@ def _compared(views: tuple[HostView, ...]) -> Iterator[HostView]:
 def hosts(
     host: HostDep,
     everywhere: EverywhereDep,
-    known: Annotated[Known, Depends(_known)],
-    others: Annotated[tuple[HostView, ...], Depends(_others)],
+    known: Annotated[StoredHosts, Depends(_get_stored_hosts)],
+    others: Annotated[tuple[HostView, ...], Depends(_query_other_hosts)],
 ) -> tuple[HostView, ...]:
     """List the hosts with the state that each host reports.
 
@@ -118,8 +120,8 @@ def hosts(
     """
     labels = host.inventory.host_labels()
     own = own_views(host, known)
-    awaited = _awaited(host, {*known, *(view.name for view in own)}) if everywhere else ()
-    views = _compared((*own, *others, *awaited))
+    awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
+    views = _mark_split_brain((*own, *others, *awaited))
     return tuple(view.model_copy(update={"labels": labels.get(view.name, {})}) for view in views)
 
 

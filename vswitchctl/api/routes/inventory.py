@@ -9,7 +9,7 @@ from pydantic import TypeAdapter
 
 from vswitchctl.api.dependencies import HostDep, InventoryDep, TenantDep
 from vswitchctl.api.fan_out import EverywhereDep
-from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
+from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
@@ -22,7 +22,7 @@ from vswitchctl.model.views.connections import MacKind, MacQuery, MacView, Meter
 from vswitchctl.model.views.entities import GroupView, NetworkView, QosView, RouterView
 from vswitchctl.model.views.inventory import BridgeView, LinkView, PortView, TenantView
 from vswitchctl.model.views.verify import ProtectionView
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 router = noun_router()
 
@@ -145,7 +145,7 @@ def protections(host: HostDep) -> tuple[ProtectionView, ...]:
     return host.protections.views()
 
 
-ENTRIES: Final[dict[str, tuple[str, Any]]] = {
+SECTION_TYPES: Final[dict[str, tuple[str, Any]]] = {
     "networks": ("network", Network),
     "qos": ("QoS profile", Qos),
     "groups": ("group", Group),
@@ -166,7 +166,7 @@ def _add_route(section: str, noun: str, model: Any) -> None:
         stored = inventory.stored(topology)
         entries = getattr(stored.topology, section)
         if name not in entries:
-            remedy = one_of(name, entries, f"the {'profiles' if section == 'qos' else section} are")
+            remedy = suggest_name(name, entries, f"the {'profiles' if section == 'qos' else section} are")
             raise NotFound(f"topology '{topology}' has no {noun} named '{name}'", remedy)
         return represented(request, stored.generation, text(entries[name], exclude_defaults=True).decode())
 
@@ -180,9 +180,9 @@ def _add_route(section: str, noun: str, model: Any) -> None:
             f"Return the requested {noun} in the format of a topology file. The `ETag` header "
             "identifies the version of the whole topology."
         ),
-        **TAGGED,
+        **ETAG_RESPONSES,
     )(entry)
 
 
-for _section, _entry in ENTRIES.items():
+for _section, _entry in SECTION_TYPES.items():
     _add_route(_section, *_entry)

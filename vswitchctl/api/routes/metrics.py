@@ -15,7 +15,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS
 from vswitchctl.model.views.top import TopBy, TopView
 
-LONGEST_WINDOW = 60.0
+MAX_TOP_WINDOW = 60.0
 """The maximum duration of a traffic measurement in seconds."""
 
 router = noun_router("metrics")
@@ -31,7 +31,7 @@ class ApiMetrics:
     def __init__(self, host: Host) -> None:
         self.registry = CollectorRegistry()
         self.requests = Counter(REQUESTS.base, REQUESTS.help, REQUESTS.labels, registry=self.registry)
-        self.registry.register(_OfService(host))
+        self.registry.register(_HostCollector(host))
 
     def encoded(self, accept: str) -> tuple[bytes, str]:
         """Return the metrics in the format that the Accept header requests, and their media type."""
@@ -39,7 +39,7 @@ class ApiMetrics:
         return encoder(self.registry), media_type
 
 
-class _OfService:
+class _HostCollector:
     def __init__(self, host: Host) -> None:
         self._host = host
 
@@ -106,7 +106,7 @@ async def top(
     waiting: WaitingDep,
     by: Annotated[TopBy, Query(description="The kind of object by which to group the traffic.")] = "port",
     window: Annotated[
-        float, Query(gt=0, le=LONGEST_WINDOW, description="The length of the measurement in seconds.")
+        float, Query(gt=0, le=MAX_TOP_WINDOW, description="The length of the measurement in seconds.")
     ] = 1.0,
 ) -> tuple[TopView, ...]:
     """Measure the traffic for a short time, and list the busiest ports, rules, tenants or bridges."""

@@ -13,12 +13,12 @@ from pydantic_core import to_json
 
 from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.host import Host
-from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
+from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
-from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
+from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
 from vswitchctl.errors import NotFound
 from vswitchctl.model.document.node_change import NodeDocument, node_document
 from vswitchctl.model.topology import EndpointNode, Name
@@ -26,12 +26,12 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.planning.entity_changes import planned_document
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 router = noun_router("nodes", "/topologies/{topology}/nodes")
 
 
-@router.get("/{name}", response_model=NodeDocument, operation_id="get_node", **TAGGED)
+@router.get("/{name}", response_model=NodeDocument, operation_id="get_node", **ETAG_RESPONSES)
 @access(tenants=True)
 def node(
     request: Request, topology: str, name: str, inventory: InventoryDep, if_none_match: IfNoneMatch = None
@@ -51,12 +51,12 @@ def node(
         ]
         raise NotFound(
             f"topology '{topology}' has no namespace or VM named '{name}'",
-            one_of(name, node_names, "the namespaces and VMs are:"),
+            suggest_name(name, node_names, "the namespaces and VMs are:"),
         )
     return represented(request, stored.generation, to_json(document.file_form()).decode())
 
 
-@router.put("/{name}", **ACCEPTED)
+@router.put("/{name}", **WRITE_ROUTE_OPTIONS)
 async def put_node(
     topology: str, name: Name, document: NodeDocument, write: CreateDep, source: SourceText = ""
 ) -> Response:
@@ -75,7 +75,7 @@ async def put_node(
     return await write.answer(start)
 
 
-@router.delete("/{name}", **ACCEPTED)
+@router.delete("/{name}", **WRITE_ROUTE_OPTIONS)
 async def delete_node(topology: str, name: str, write: ChangeDep) -> Response:
     """Remove a namespace or VM with its links. The request fails if another object refers to the node."""
 

@@ -18,16 +18,16 @@ from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.model.views.operations import OperationState, OperationView
-from vswitchctl.planning.cluster_progress import Everywhere
+from vswitchctl.planning.cluster_progress import ClusterOperations
 
-HEARTBEAT = 5.0
+HEARTBEAT_INTERVAL = 5.0
 """The number of seconds after which a progress stream repeats an unchanged operation.
 
 The repetition lets the client and the server detect a lost connection. This value also limits how long a
 thread keeps waiting after its client has disconnected.
 """
 
-AS_IT_COMES = {"Content-Encoding": "identity"}
+UNCOMPRESSED_HEADERS = {"Content-Encoding": "identity"}
 """The reply headers that disable compression of a stream. Compression would delay the events."""
 
 EventsWait = Annotated[
@@ -70,18 +70,20 @@ async def events(
     """
     first = await in_thread(waiting, lambda: host.operations.get(operation_id))
     return StreamingResponse(
-        _lines(host, waiting, first, wait), media_type="application/x-ndjson", headers=AS_IT_COMES
+        _stream_progress(host, waiting, first, wait),
+        media_type="application/x-ndjson",
+        headers=UNCOMPRESSED_HEADERS,
     )
 
 
-async def _lines(
+async def _stream_progress(
     host: Host, waiting: CapacityLimiter, first: OperationView, wait: float | None
 ) -> AsyncIterator[str]:
     deadline = math.inf if wait is None else time.monotonic() + wait
     view = first
     yield view.model_dump_json() + "\n"
     while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
-        view = await _next(host, waiting, view, remaining)
+        view = await _wait_for_change(host, waiting, view, remaining)
         yield view.model_dump_json() + "\n"
 
 
@@ -94,15 +96,19 @@ async def wait_for_end(
         and seconds > 0
         and host.operations.is_here_alone(operation.id)
     ):
-        return await _end_here(host.operations, operation.id, seconds)
+        return await _wait_for_local_end(host.operations, operation.id, seconds)
     deadline = time.monotonic() + seconds
     view = operation
     while view.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:
-        view = await in_thread(waiting, partial(_ended, host, view, min(remaining, HEARTBEAT)))
+        view = await in_thread(
+            waiting, partial(_block_until_end, host, view, min(remaining, HEARTBEAT_INTERVAL))
+        )
     return view
 
 
-async def _end_here(operations: Everywhere, operation_id: str, seconds: float) -> OperationView:
+async def _wait_for_local_end(
+    operations: ClusterOperations, operation_id: str, seconds: float
+) -> OperationView:
     """Wait in the event loop for the end of an operation that runs only on this host.
 
     A waiting thread would wake up at each step of the operation and slow down the reconcile pass.
@@ -119,7 +125,7 @@ async def _end_here(operations: Everywhere, operation_id: str, seconds: float) -
     return operations.get(operation_id)
 
 
-def _ended(host: Host, seen: OperationView, timeout: float) -> OperationView:
+def _block_until_end(host: Host, seen: OperationView, timeout: float) -> OperationView:
     """Block until an operation ends or the timeout expires, and return the state of the operation.
 
     The whole wait runs in one thread, so that the steps of the operation do not wake the event loop.
@@ -130,6 +136,8 @@ def _ended(host: Host, seen: OperationView, timeout: float) -> OperationView:
     return seen
 
 
-async def _next(host: Host, waiting: CapacityLimiter, seen: OperationView, left: float) -> OperationView:
-    timeout = min(left, HEARTBEAT)
+async def _wait_for_change(
+    host: Host, waiting: CapacityLimiter, seen: OperationView, left: float
+) -> OperationView:
+    timeout = min(left, HEARTBEAT_INTERVAL)
     return await in_thread(waiting, lambda: host.operations.wait(seen.id, seen, timeout))

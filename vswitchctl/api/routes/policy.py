@@ -10,7 +10,7 @@ from typing import Annotated
 from fastapi import Query, Response
 
 from vswitchctl.api.noun_router import noun_router
-from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep, Write
+from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep, Write
 from vswitchctl.errors import Outdated, UserError
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange
@@ -19,7 +19,7 @@ from vswitchctl.model.views.operations import OperationView
 
 router = noun_router("acls", "/topologies/{topology}")
 
-MOST_LINES = 16 * 1024
+MAX_LINES_LENGTH = 16 * 1024
 """The maximum length of the `lines` parameter, which lists the line number of each ACL rule.
 
 An ACL with 1,000 rules in a file of a million lines needs half of this length.
@@ -32,7 +32,7 @@ LinesText = Annotated[
             "The line numbers of the ACL rules in the topology file. Give one number for each rule, in "
             "the order of the rules. The parameter `source` names the file. Example: '31,32,35'."
         ),
-        max_length=MOST_LINES,
+        max_length=MAX_LINES_LENGTH,
         pattern=r"^([0-9]{1,9}(,[0-9]{1,9})*)?$",
     ),
 ]
@@ -41,7 +41,7 @@ SourceText = Annotated[
 ]
 
 
-@router.put("/acls/{name}", **ACCEPTED)
+@router.put("/acls/{name}", **WRITE_ROUTE_OPTIONS)
 async def put_acl(
     topology: str,
     name: Name,
@@ -54,31 +54,31 @@ async def put_acl(
 
     The daemon compiles and installs only the rules of this ACL.
     """
-    change = PolicyChange("acls", name, rules, source, _lines(lines, source, len(rules)))
-    return await _change(write, topology, change)
+    change = PolicyChange("acls", name, rules, source, _parse_line_numbers(lines, source, len(rules)))
+    return await _apply_policy_change(write, topology, change)
 
 
-@router.delete("/acls/{name}", **ACCEPTED)
+@router.delete("/acls/{name}", **WRITE_ROUTE_OPTIONS)
 async def delete_acl(topology: str, name: str, write: ChangeDep) -> Response:
     """Delete an ACL. The request is refused if an interface uses the ACL."""
-    return await _change(write, topology, PolicyChange("acls", name, None))
+    return await _apply_policy_change(write, topology, PolicyChange("acls", name, None))
 
 
-@router.put("/groups/{name}", **ACCEPTED)
+@router.put("/groups/{name}", **WRITE_ROUTE_OPTIONS)
 async def put_group(
     topology: str, name: Name, group: Group, write: CreateDep, source: SourceText = ""
 ) -> Response:
     """Create or replace a group. The daemon compiles and installs only the rules that refer to the group."""
-    return await _change(write, topology, PolicyChange("groups", name, group, source))
+    return await _apply_policy_change(write, topology, PolicyChange("groups", name, group, source))
 
 
-@router.delete("/groups/{name}", **ACCEPTED)
+@router.delete("/groups/{name}", **WRITE_ROUTE_OPTIONS)
 async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
     """Delete a group. The request is refused if a rule refers to the group."""
-    return await _change(write, topology, PolicyChange("groups", name, None))
+    return await _apply_policy_change(write, topology, PolicyChange("groups", name, None))
 
 
-def _lines(text: str, source: str, rules: int) -> tuple[int, ...]:
+def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
     """Parse the comma-separated line numbers of an ACL's rules.
 
     Raise UserError if the count differs from the number of rules, or if `source` has no file name.
@@ -100,18 +100,18 @@ def _lines(text: str, source: str, rules: int) -> tuple[int, ...]:
     return lines
 
 
-async def _change(write: Write, topology: str, change: PolicyChange) -> Response:
+async def _apply_policy_change(write: Write, topology: str, change: PolicyChange) -> Response:
     writer = write.host.writer
 
     def start() -> OperationView:
         if write.condition.absent:
-            return _add(write, topology, change)
+            return _create_policy_object(write, topology, change)
         return writer.change_policy(topology, change, expected_generation=write.expected(topology))
 
     return await write.answer(start)
 
 
-def _add(write: Write, topology: str, change: PolicyChange) -> OperationView:
+def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> OperationView:
     """Create an ACL or a group. Raise Outdated if the object already exists."""
     host = write.host
     while True:

@@ -11,7 +11,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView, tenant_name
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 router = noun_router("tokens", "/tokens")
 
@@ -35,7 +35,8 @@ def create_token(wanted: NewToken, tokens: TokensDep, host: HostDep, response: R
                 {name for _, name in tenants} | {f"{topology}/{name}" for topology, name in tenants}
             )
             raise NotFound(
-                f"tenant '{wanted.tenant}' does not exist", one_of(wanted.tenant, names, "the tenants are:")
+                f"tenant '{wanted.tenant}' does not exist",
+                suggest_name(wanted.tenant, names, "the tenants are:"),
             )
     response.headers["Cache-Control"] = "no-store"
     return tokens.create(wanted)

@@ -12,13 +12,13 @@ from fastapi import Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
-from vswitchctl.api.http.conditional import TAGGED, IfNoneMatch, represented
+from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
-from vswitchctl.api.topology_parsing import DOCUMENT, DocumentDep
+from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
 from vswitchctl.api.topology_validation import check_on_host, validation
-from vswitchctl.api.write_replies import ACCEPTED, ChangeDep, CreateDep
+from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, ChangeDep, CreateDep
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.entities import Draft, ValidationView
 from vswitchctl.model.views.inventory import PartView, TopologyView
@@ -29,13 +29,13 @@ from vswitchctl.model.views.topology import TopologyDetail
 
 router = noun_router("topologies", "/topologies")
 
-CONFIRM_MAX = 86400
+MAX_CONFIRM_TIMEOUT = 86400
 
 Confirm = Annotated[
     int | None,
     Query(
         ge=1,
-        le=CONFIRM_MAX,
+        le=MAX_CONFIRM_TIMEOUT,
         description="Roll the change back after this number of seconds, unless you confirm the change first.",
     ),
 ]
@@ -64,7 +64,7 @@ def validate(draft: Draft) -> ValidationView:
     return validation(draft)
 
 
-@router.post(":plan", operation_id="plan_topology", openapi_extra=DOCUMENT)
+@router.post(":plan", operation_id="plan_topology", openapi_extra=TOPOLOGY_REQUEST_BODY)
 @access(Role.VIEWER)
 def plan(
     request: Request, document: DocumentDep, host: HostDep, flows: bool = False, impact: bool = False
@@ -90,7 +90,7 @@ def plan_destroy(request: Request, name: str, host: HostDep) -> PlanView:
     return planned(request, host.inventory.stored(name).hosts, own=partial(host.planner.plan_destroy, name))
 
 
-@router.get("/{name}", response_model=TopologyDetail, operation_id="get_topology", **TAGGED)
+@router.get("/{name}", response_model=TopologyDetail, operation_id="get_topology", **ETAG_RESPONSES)
 @access(tenants=True)
 def topology(
     request: Request,
@@ -107,7 +107,9 @@ def topology(
     return represented(request, detail.view.generation, detail.model_dump_json(), state=True)
 
 
-@router.put("/{name}", operation_id="apply_topology", openapi_extra=DOCUMENT, **ACCEPTED)
+@router.put(
+    "/{name}", operation_id="apply_topology", openapi_extra=TOPOLOGY_REQUEST_BODY, **WRITE_ROUTE_OPTIONS
+)
 async def apply(name: str, document: DocumentDep, write: CreateDep, confirm: Confirm = None) -> Response:
     """Store a topology document, and configure every host to match the document.
 
@@ -132,7 +134,7 @@ async def apply(name: str, document: DocumentDep, write: CreateDep, confirm: Con
     return await write.answer(start)
 
 
-@router.delete("/{name}", operation_id="destroy_topology", **ACCEPTED)
+@router.delete("/{name}", operation_id="destroy_topology", **WRITE_ROUTE_OPTIONS)
 async def destroy(name: str, write: ChangeDep) -> Response:
     """Delete a topology and everything that vswitchctl created for it, but keep its history."""
     return await write.answer(

@@ -18,7 +18,7 @@ from vswitchctl.topology.notes import policy_notes
 
 router = noun_router("topologies", "/topologies")
 
-TEXT = "text/plain"
+TEXT_MEDIA_TYPE = "text/plain"
 """The media type of YAML replies. Generated clients can read text/plain, but not the YAML type."""
 
 
@@ -44,8 +44,8 @@ def read(text: TopologyText) -> ReadTopology:
     "/{topology}:text",
     operation_id="get_topology_text",
     response_class=Response,
-    responses={200: {"content": {TEXT: {"schema": {"type": "string"}}}}},
+    responses={200: {"content": {TEXT_MEDIA_TYPE: {"schema": {"type": "string"}}}}},
 )
 def text(topology: str, host: HostDep) -> Response:
     """Return a stored topology as a YAML file, without the comments of the original file."""
-    return Response(dump_yaml(host.inventory.document(topology)), media_type=TEXT)
+    return Response(dump_yaml(host.inventory.document(topology)), media_type=TEXT_MEDIA_TYPE)

@@ -19,16 +19,16 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
-from vswitchctl.api.routes.operations import AS_IT_COMES
+from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.diagnostics.tracing.live_hosts import (
     MAX_HOSTS,
     Batches,
     hosts_of_endpoints,
     hosts_to_watch,
-    merged,
+    merge_streams,
     remote_batches,
 )
-from vswitchctl.diagnostics.verification.hosts import answers_of
+from vswitchctl.diagnostics.verification.hosts import run_switch_commands
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.trace import (
@@ -43,7 +43,7 @@ from vswitchctl.model.views.trace import (
     TraceView,
 )
 
-HEARTBEAT = 5.0
+HEARTBEAT_INTERVAL = 5.0
 """The number of idle seconds after which the stream of dropped packets sends an empty line.
 
 The empty line lets the client and the server detect a lost connection.
@@ -71,7 +71,7 @@ async def switch(asked: SwitchCommands, host: HostDep, waiting: WaitingDep) -> S
 
     Another host sends this request when the path of a traced packet continues on this host.
     """
-    return await in_thread(waiting, lambda: answers_of(host.appctl, asked))
+    return await in_thread(waiting, lambda: run_switch_commands(host.appctl, asked))
 
 
 @router.get(
@@ -142,12 +142,14 @@ async def live(
     copies no packets. Without the parameter `host`, the stream contains the dropped packets of all hosts.
     """
     query = LiveQuery(source=source, to=to, packet=packet, count=count, timeout=seconds)
-    batches, missing = await in_thread(waiting, lambda: _watch(request, host, query))
-    headers = {**AS_IT_COMES, **unreachable(missing, request)}
-    return StreamingResponse(_lines(batches, waiting), media_type="application/x-ndjson", headers=headers)
+    batches, missing = await in_thread(waiting, lambda: _watch_drops(request, host, query))
+    headers = {**UNCOMPRESSED_HEADERS, **unreachable(missing, request)}
+    return StreamingResponse(
+        _stream_drops(batches, waiting), media_type="application/x-ndjson", headers=headers
+    )
 
 
-def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
+def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
     """Start watching for dropped packets on all hosts that are relevant to a query.
 
     Return the merged stream of dropped packets, and the reason for each host that is not being watched.
@@ -178,10 +180,10 @@ def _watch(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dic
     missing |= dict.fromkeys(
         watched_peers[MAX_HOSTS:], f"one request can watch at most {MAX_HOSTS} other hosts"
     )
-    return merged(streams, query.count), missing
+    return merge_streams(streams, query.count), missing
 
 
-async def _lines(
+async def _stream_drops(
     batches: Iterator[tuple[DroppedPacket, ...]], waiting: CapacityLimiter
 ) -> AsyncIterator[str]:
     sent = time.monotonic()
@@ -193,6 +195,6 @@ async def _lines(
             return
         if batch is None:
             return
-        if batch or time.monotonic() - sent >= HEARTBEAT:
+        if batch or time.monotonic() - sent >= HEARTBEAT_INTERVAL:
             sent = time.monotonic()
             yield "".join(view.model_dump_json() + "\n" for view in batch) or "\n"

@@ -14,12 +14,12 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
-from vswitchctl.api.routes.operations import AS_IT_COMES
+from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.flow_query import MOST_QUESTIONS
 from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest, VerifyView
 
-PROGRESS = {
+PROGRESS_SCHEMA = {
     "type": "object",
     "required": ["done", "total"],
     "properties": {
@@ -32,7 +32,7 @@ PROGRESS = {
 
 router = noun_router("topologies", "/topologies")
 
-Side = Annotated[
+Destination = Annotated[
     str | None,
     Query(
         description=(
@@ -53,7 +53,7 @@ Side = Annotated[
                 "the last line contains the result. If an error occurs, the stream ends with a Problem "
                 "object."
             ),
-            "content": {"application/x-ndjson": {"schema": PROGRESS}},
+            "content": {"application/x-ndjson": {"schema": PROGRESS_SCHEMA}},
         }
     },
 )
@@ -70,7 +70,7 @@ async def verify(
             ),
         ),
     ] = None,
-    to: Side = None,
+    to: Destination = None,
     limit: Annotated[
         int, Query(ge=1, description="The maximum number of packets to verify individually.")
     ] = MOST_QUESTIONS,
@@ -87,12 +87,12 @@ async def verify(
     first = await in_thread(waiting, lambda: next(iter(progress)))
     if format == "ndjson":
         return StreamingResponse(
-            _lines(first, progress), media_type="application/x-ndjson", headers=AS_IT_COMES
+            _stream_progress(first, progress), media_type="application/x-ndjson", headers=UNCOMPRESSED_HEADERS
         )
-    return await in_thread(waiting, lambda: _result(first, progress))
+    return await in_thread(waiting, lambda: _wait_for_result(first, progress))
 
 
-def _lines(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterator[str]:
+def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterator[str]:
     yield first.model_dump_json() + "\n"
     try:
         for update in progress:
@@ -101,7 +101,7 @@ def _lines(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Iterato
         yield problem_of(error).model_dump_json() + "\n"
 
 
-def _result(last: VerifyProgress, progress: Iterator[VerifyProgress]) -> VerifyView:
+def _wait_for_result(last: VerifyProgress, progress: Iterator[VerifyProgress]) -> VerifyView:
     for update in progress:
         last = update
     assert last.result is not None  # noqa: S101  # The last progress report contains the result.

@@ -14,7 +14,7 @@ from starlette.types import Receive, Scope, Send
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.api.routes.operations import AS_IT_COMES
+from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.topology import Name, Topology
 from vswitchctl.model.views.common import View
@@ -44,7 +44,7 @@ Config = Annotated[
 NDJSON = "application/x-ndjson"
 
 
-def _lines_of(view: type[View]) -> dict[int | str, dict[str, Any]]:
+def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
     """Return the OpenAPI description of an NDJSON reply whose lines are instances of `view`."""
     schema = {"$ref": f"#/components/schemas/{view.__name__}"}
     description = f"A stream of progress reports, with one {view.__name__} object per line."
@@ -92,7 +92,7 @@ def detach(domain: str, mac: str, host: HostDep, config: Config = False) -> None
     "/vms/{domain}/migration",
     operation_id="migrate_vm",
     response_class=StreamingResponse,
-    responses=_lines_of(MigrationProgress),
+    responses=_describe_stream(MigrationProgress),
 )
 async def migrate(
     domain: str, request: MigrationRequest, host: HostDep, waiting: WaitingDep
@@ -102,7 +102,7 @@ async def migrate(
     Closing the connection aborts the migration. If the VM is not running, only its definition is migrated,
     and its disks must already be on the destination host.
     """
-    return await _following(waiting, lambda: host.migration.migrate(domain, request))
+    return await _start_progress_stream(waiting, lambda: host.migration.migrate(domain, request))
 
 
 @router.delete("/vms/{domain}/migration", operation_id="abort_migration", status_code=HTTPStatus.NO_CONTENT)
@@ -119,7 +119,7 @@ def abort(domain: str, host: HostDep) -> None:
     "/evacuation",
     operation_id="evacuate_host",
     response_class=StreamingResponse,
-    responses=_lines_of(EvacuationProgress),
+    responses=_describe_stream(EvacuationProgress),
 )
 async def evacuate(request: EvacuationRequest, host: HostDep, waiting: WaitingDep) -> StreamingResponse:
     """Migrate all VMs of this host to other hosts, a few VMs at a time.
@@ -127,7 +127,7 @@ async def evacuate(request: EvacuationRequest, host: HostDep, waiting: WaitingDe
     The stream has one line for each step of each VM. If a VM cannot be migrated, its last line has the phase
     'failed' and gives the reason. Closing the connection aborts the migrations in progress.
     """
-    return await _following(waiting, lambda: host.migration.evacuate(request))
+    return await _start_progress_stream(waiting, lambda: host.migration.evacuate(request))
 
 
 @router.delete("/evacuation", operation_id="abort_evacuation", status_code=HTTPStatus.NO_CONTENT)
@@ -140,7 +140,7 @@ def abort_evacuation(host: HostDep) -> None:
     host.migration.abort_evacuation()
 
 
-async def _following(
+async def _start_progress_stream(
     waiting: CapacityLimiter, begin: Callable[[], Generator[MigrationProgress]]
 ) -> StreamingResponse:
     """Start a migration or an evacuation, and return a response that streams its progress.
@@ -149,15 +149,15 @@ async def _following(
     """
     steps = await in_thread(waiting, begin)
     first = await in_thread(waiting, lambda: next(steps, None))
-    return _Steps(first, steps)
+    return _MigrationStream(first, steps)
 
 
-class _Steps(StreamingResponse):
+class _MigrationStream(StreamingResponse):
     """A stream of migration progress that aborts the migration if the client disconnects."""
 
     def __init__(self, first: MigrationProgress | None, steps: Generator[MigrationProgress]) -> None:
-        lines = _lines(first, steps) if first is not None else ()
-        super().__init__(lines, media_type=NDJSON, headers=AS_IT_COMES)
+        lines = _serialize_steps(first, steps) if first is not None else ()
+        super().__init__(lines, media_type=NDJSON, headers=UNCOMPRESSED_HEADERS)
         self._steps = steps
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -168,7 +168,7 @@ class _Steps(StreamingResponse):
                 await to_thread.run_sync(self._steps.close)
 
 
-def _lines(first: MigrationProgress, steps: Iterator[MigrationProgress]) -> Iterator[str]:
+def _serialize_steps(first: MigrationProgress, steps: Iterator[MigrationProgress]) -> Iterator[str]:
     """Yield one line of JSON for each step of a migration.
 
     An error becomes the last line of the stream, because the HTTP status has already been sent.

@@ -380,16 +380,18 @@ class Client(Transport):
             names = [view.name for view in self.list("/topologies", TopologyView, host=".")]
             if name in names:
                 raise
-            raise NotFound(error.message, _remedy(name, names, "vswitchctl show topologies")) from error
+            raise NotFound(
+                error.message, _unknown_topology_remedy(name, names, "vswitchctl show topologies")
+            ) from error
 
 
-def _remedy(name: str, known: list[str], listing: str) -> str:
+def _unknown_topology_remedy(name: str, known: list[str], listing: str) -> str:
     """Return the advice for an unknown topology name.
 
     The advice is the most similar name, a short list of all names, or the command that lists the topologies.
     """
-    from vswitchctl.topology.nearest import one_of
+    from vswitchctl.topology.nearest import suggest_name
 
-    return one_of(name, known, "choose from") or (
+    return suggest_name(name, known, "choose from") or (
         f"to list the topologies, run: {listing}" if known else "apply a topology first"
     )

@@ -29,7 +29,7 @@ Completer = Callable[[typer.Context, str], list[str]]
 
 
 @contextlib.contextmanager
-def _daemon(ctx: typer.Context) -> Iterator[Client]:
+def _open_client(ctx: typer.Context) -> Iterator[Client]:
     """Yield a client of the daemon that the incomplete command line selects."""
     from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
@@ -44,20 +44,20 @@ def _daemon(ctx: typer.Context) -> Iterator[Client]:
         yield client
 
 
-def _documents(client: Client) -> Iterator[Document]:
+def _fetch_topologies(client: Client) -> Iterator[Document]:
     """Yield every stored topology as JSON data."""
     # Every host stores all topologies, so the daemon does not need to query other hosts.
     for view in client.get_json("/topologies", host="."):
         yield client.get_json(f"/topologies/{quote(view['name'], safe='')}", host=".")["document"]
 
 
-def _migrations(client: Client) -> Iterator[Document]:
+def _fetch_migrations(client: Client) -> Iterator[Document]:
     yield from client.get_json("/migrations")
 
 
 def completing(
     names: Callable[[Document], Iterable[str]],
-    documents: Callable[[Client], Iterable[Document]] = _documents,
+    documents: Callable[[Client], Iterable[Document]] = _fetch_topologies,
 ) -> Completer:
     """Create a completion callback. `names` extracts the candidate names from one JSON document."""
 
@@ -77,7 +77,7 @@ def completing(
             # The requests run in a thread, because socket timeouts limit neither the DNS lookup nor the total
             # time of several requests. The timeout starts after the imports, which can take seconds on a busy
             # host.
-            thread = Thread(target=ask, args=(daemon.enter_context(_daemon(ctx)),), daemon=True)
+            thread = Thread(target=ask, args=(daemon.enter_context(_open_client(ctx)),), daemon=True)
             thread.start()
             thread.join(SECONDS)
             if not thread.is_alive():
@@ -88,24 +88,24 @@ def completing(
     return complete
 
 
-def _ends(document: Document) -> Iterator[str]:
+def _interface_names(document: Document) -> Iterator[str]:
     for name, node in document["nodes"].items():
         yield from (f"{name}:{interface}" for interface in node.get("interfaces") or ())
 
 
-def _ports(document: Document) -> Iterator[str]:
-    yield from _ends(document)
+def _port_names(document: Document) -> Iterator[str]:
+    yield from _interface_names(document)
     yield from (
         name for name, node in document["nodes"].items() if node["kind"] in ("linux-bridge", "uplink")
     )
 
 
 topologies = completing(lambda document: [document["name"]])
-ends = completing(_ends)
-ports = completing(_ports)
+ends = completing(_interface_names)
+ports = completing(_port_names)
 tenants = completing(lambda document: document["tenants"])
 networks = completing(lambda document: document["networks"])
-migrations = completing(lambda migration: [migration["id"]], _migrations)
+migrations = completing(lambda migration: [migration["id"]], _fetch_migrations)
 hosts = completing(lambda document: document["hosts"])
 acls = completing(lambda document: document["acls"])
 policies = completing(lambda document: [*document["acls"], *document["groups"]])

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from vswitchctl.topology.document import Document
 
 
-SENT_MAX = 16 * 2**20
+MAX_YAML_BYTES = 16 * 2**20
 """The size in bytes of the largest YAML file that is sent to the daemon unparsed.
 
 The value repeats `MAX_BYTES` of topology/loading/marked_data.py, because importing that module is slow.
@@ -43,7 +43,7 @@ def plan_file(
     parts. If the daemon is unreachable or too old, the client parses the file, so that the user still sees
     the file's errors.
     """
-    if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= SENT_MAX:
+    if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
         with suppress(OSError):
             yaml_file = YamlFile(os.fsencode(file).decode(errors="replace"), file.read_bytes())
             try:

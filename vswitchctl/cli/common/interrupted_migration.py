@@ -10,7 +10,7 @@ from types import FrameType
 
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
-AGAIN = 0.5
+ABORT_RETRY_INTERVAL = 0.5
 """The number of seconds between abort requests. The first request may arrive before the migration starts."""
 
 
@@ -29,7 +29,7 @@ def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
             # reports both cases.
             with suppress(VswitchctlError):
                 end()
-            finished.wait(AGAIN)
+            finished.wait(ABORT_RETRY_INTERVAL)
 
     abort_thread = threading.Thread(target=tell, name="interrupt", daemon=True)
 

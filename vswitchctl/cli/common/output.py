@@ -50,7 +50,7 @@ def console(*, err: bool = False, pipe_width: int = PIPE_WIDTH) -> Console:
     return EscapingConsole(file=stream, width=width, highlight=False, markup=False, emoji=False)
 
 
-SHOWN_BY: Final = ("COLUMNS", "FORCE_COLOR", "TTY_COMPATIBLE", "JUPYTER_COLUMNS")
+RICH_FORMAT_VARIABLES: Final = ("COLUMNS", "FORCE_COLOR", "TTY_COMPATIBLE", "JUPYTER_COLUMNS")
 """The environment variables that make Rich colour or wrap text even if the output is a pipe."""
 
 
@@ -59,7 +59,7 @@ def is_plain(stream: TextIO) -> bool:
 
     For such a stream, the caller can avoid the slow import of Rich.
     """
-    return not stream.isatty() and not any(name in os.environ for name in SHOWN_BY)
+    return not stream.isatty() and not any(name in os.environ for name in RICH_FORMAT_VARIABLES)
 
 
 def print_text(text: str) -> None:
@@ -110,15 +110,15 @@ def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bo
 
 def error_line(message: str) -> None:
     """Print an error message as one line on standard error."""
-    console(err=True).print(_labelled("error", "bold red", message), soft_wrap=True)
+    console(err=True).print(_label_message("error", "bold red", message), soft_wrap=True)
 
 
 def warning_line(message: str) -> None:
-    console(err=True).print(_labelled("warning", "yellow", message), soft_wrap=True)
+    console(err=True).print(_label_message("warning", "yellow", message), soft_wrap=True)
 
 
 def note_line(message: str) -> None:
-    console(err=True).print(_labelled("note", "cyan", message), soft_wrap=True)
+    console(err=True).print(_label_message("note", "cyan", message), soft_wrap=True)
 
 
 def print_findings(findings: Iterable[object]) -> None:
@@ -135,21 +135,21 @@ def report_error(error: VswitchctlError, *, json: bool) -> None:
     from vswitchctl.errors import InvalidTopology
 
     if json:
-        print_json(_problem(error))
+        print_json(_error_as_json(error))
     if isinstance(error, InvalidTopology):
         print_findings(error.findings)
     else:
         error_line(" ".join(str(error).split()))
 
 
-def _problem(error: VswitchctlError) -> dict[str, object]:
+def _error_as_json(error: VswitchctlError) -> dict[str, object]:
     from vswitchctl.errors import InvalidTopology
 
     findings = list(error.findings) if isinstance(error, InvalidTopology) else []
     return {"error": error.message, "remedy": error.remedy, "findings": findings}
 
 
-def _labelled(label: str, style: str, message: str) -> Text:
+def _label_message(label: str, style: str, message: str) -> Text:
     from rich.text import Text
 
     return Text.assemble((f"{label}: ", style), message)

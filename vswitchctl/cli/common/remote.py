@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import check_private
 
-TOKEN_BYTES_MAX = 1024
+MAX_TOKEN_BYTES = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Remote:
         """
         if not _is_https_origin(self.url):
             raise UserError(
-                f"--url '{_shown(self.url)}' is not a valid address of a daemon",
+                f"--url '{_strip_credentials(self.url)}' is not a valid address of a daemon",
                 "write the address as https://HOST:PORT",
             )
         parts = urlsplit(self.url)
@@ -63,7 +63,7 @@ class Remote:
             )
         check_private(self.token_file, "the token file", "to create a token, run: vswitchctl token create")
         try:
-            text = self.token_file.read_bytes()[:TOKEN_BYTES_MAX].decode("ascii").strip()
+            text = self.token_file.read_bytes()[:MAX_TOKEN_BYTES].decode("ascii").strip()
         except (OSError, UnicodeDecodeError) as error:
             raise UserError(f"the token file {self.token_file} cannot be read: {error}") from error
         if not text or not text.isprintable() or " " in text:
@@ -95,6 +95,6 @@ def _is_https_origin(url: str) -> bool:
     return parts.scheme == "https" and bool(parts.hostname) and not parts.path.strip("/") and not parts.query
 
 
-def _shown(url: str) -> str:
+def _strip_credentials(url: str) -> str:
     """Return the URL without the part before '@', which may contain a password."""
     return url.rpartition("@")[2]

@@ -118,9 +118,9 @@ class Transport:
 
             self._missing.update(unreachable_hosts(response))
         if response.is_error:
-            from vswitchctl.cluster.api_errors import error_of
+            from vswitchctl.cluster.api_errors import error_from_response
 
-            raise error_of(response)
+            raise error_from_response(response)
 
     def send(
         self,
@@ -192,14 +192,14 @@ class Transport:
         try:
             return kind.model_validate_json(content)
         except ValidationError as error:
-            from vswitchctl.cluster.api_errors import error_in
+            from vswitchctl.cluster.api_errors import error_from_problem
             from vswitchctl.model.views.common import Problem
 
             try:
                 problem = Problem.model_validate_json(content)
             except ValidationError:
                 raise self._format_error(error) from error
-            raise error_in(problem) from error
+            raise error_from_problem(problem) from error
 
     def _connect_error(self, error: ConnectError) -> VswitchctlError:
         if not isinstance(self._daemon, Path):

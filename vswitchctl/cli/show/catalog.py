@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 
-def _list(path: str) -> Reader:
+def _create_reader(path: str) -> Reader:
     return lambda site: site.read(path)
 
 
@@ -144,7 +144,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tenants": Noun(
         "tenant",
-        _list("/tenants"),
+        _create_reader("/tenants"),
         ("name", "status", "topology", "endpoints", "networks", "namespaces"),
         related=dict.fromkeys(
             ("networks", "routers", "nodes"), lambda tenant, other: other.tenant == tenant.name
@@ -152,7 +152,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "networks": Noun(
         "network",
-        _list("/networks"),
+        _create_reader("/networks"),
         ("name", "status", "health", "topology", "tenant", "tag", "endpoints", "subnets", "gateway"),
         names=lambda network: (network.name, *network.subnets),
         related=dict.fromkeys(
@@ -161,7 +161,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "routers": Noun(
         "router",
-        _list("/routers"),
+        _create_reader("/routers"),
         (
             "name",
             "status",
@@ -186,7 +186,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "vms": Noun(
         "VM",
-        _list("/vms"),
+        _create_reader("/vms"),
         ("name", "state", "status", "health", "networks", "addresses"),
         cells={
             "name": lambda vm: vm.domain,
@@ -217,7 +217,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "nodes": Noun(
         "node",
-        _list("/nodes"),
+        _create_reader("/nodes"),
         ("name", "kind", "status", "health", "topology", "tenant", "networks", "addresses", "source"),
         optional=("addresses",),
         names=_node_names,
@@ -229,7 +229,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "interfaces": Noun(
         "interface",
-        _list("/interfaces"),
+        _create_reader("/interfaces"),
         (
             "name",
             "status",
@@ -253,17 +253,17 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "acls": Noun(
         "ACL",
-        _list("/acls:summary"),
+        _create_reader("/acls:summary"),
         related={
             "rules": lambda acl, rule: rule.acl == acl.name,
             "interfaces": lambda acl, interface: acl.name in interface.acls,
             "portgroups": lambda acl, group: acl.name in group.policy.acls,
         },
     ),
-    "rules": Noun("rule", _list("/acls"), print_list=print_rules),
+    "rules": Noun("rule", _create_reader("/acls"), print_list=print_rules),
     "groups": Noun(
         "group",
-        _list("/groups"),
+        _create_reader("/groups"),
         ("name", "topology", "tenant", "members", "acls", "source"),
         optional=("members",),
         cells={"members": lambda group: (*group.members, *group.addresses)},
@@ -273,7 +273,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "portgroups": Noun(
         "port group",
-        _list("/portgroups"),
+        _create_reader("/portgroups"),
         ("name", "topology", "tenant", "policy", "interfaces", "source"),
         cells={"interfaces": lambda group: len(group.interfaces)},
         names=lambda group: (group.name, group.name.partition("/")[2]),
@@ -281,14 +281,14 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "qos": Noun(
         "QoS profile",
-        _list("/qos"),
+        _create_reader("/qos"),
         ("name", "topology", "limits", "interfaces", "source"),
         cells={"limits": lambda qos: settings_text(qos.profile)},
         related={"interfaces": lambda qos, interface: interface.qos == qos.name},
     ),
     "nat": Noun(
         "NAT entry",
-        _list("/nat"),
+        _create_reader("/nat"),
         ("router", "topology", "kind", "outside", "address", "port", "target", "inside", "state", "source"),
         optional=("port", "inside"),
         cells={"port": lambda entry: f"{entry.protocol} {entry.port}".strip(), "target": nat_target_text},
@@ -301,7 +301,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "routes": Noun(
         "route",
-        _list("/routes"),
+        _create_reader("/routes"),
         ("router", "topology", "kind", "to", "via", "network", "source"),
         names=lambda route: (route.router, route.to, route.via, route.network),
         no_match="no route matches the filter '{}'. You can select routes by router name or by destination",
@@ -344,7 +344,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "bridges": Noun(
         "bridge",
-        _list("/bridges"),
+        _create_reader("/bridges"),
         ("name", "status", "health", "topology", "kind", "datapath", "ports", "flows"),
         cells={
             "flows": lambda bridge: (
@@ -355,7 +355,7 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "ports": Noun(
         "port",
-        _list("/ports"),
+        _create_reader("/ports"),
         ("bridge", "port", "no", "status", "health", "type", "members", "topology", "entity"),
         optional=("members",),
         cells={
@@ -367,18 +367,18 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "links": Noun(
         "link",
-        _list("/links"),
+        _create_reader("/links"),
         ("a", "b", "status", "health", "kind", "cost", "topology", "devices"),
         names=lambda link: (link.name, f"{link.a}--{link.b}", f"{link.b}--{link.a}", link.a, link.b),
     ),
     "health": Noun(
         "part",
-        _list("/health"),
+        _create_reader("/health"),
         ("kind", "name", "health", "topology", "entity"),
         names=lambda part: (part.name, part.kind, part.entity, _node_of(part.entity), part.host),
         is_table=True,
     ),
-    "tokens": Noun("token", _list("/tokens"), names=lambda token: (token.name, token.id)),
+    "tokens": Noun("token", _create_reader("/tokens"), names=lambda token: (token.name, token.id)),
 }
 """Maps the plural name of each object type to its definition.
 

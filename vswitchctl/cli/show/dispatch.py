@@ -27,7 +27,7 @@ LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
 """The wording of the message for an empty list, such as 'no VMs', if the plural name would be unclear."""
 
-SEARCHED: Final = (
+SEARCH_ORDER: Final = (
     ("topologies", "hosts", "tenants", "networks", "routers", "acls", "groups", "qos", "nodes"),
     ("vms",),
     ("interfaces", "portgroups"),
@@ -131,8 +131,8 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
     else:
         names = [
             object_name
-            for plural in (*SEARCHED[0], *SEARCHED[1])
-            for view in _readable(site, plural)
+            for plural in (*SEARCH_ORDER[0], *SEARCH_ORDER[1])
+            for view in _read_if_available(site, plural)
             for object_name in CATALOG[plural].all_names(view)
         ]
         raise suggestions.unknown_word(word, names)
@@ -140,7 +140,7 @@ def _show_without_noun(ctx: typer.Context, site: Site, word: str, name: str | No
 
 def _search_all(site: Site, name: str) -> list[Match]:
     """Search all object types for objects with the given name."""
-    for group in SEARCHED:
+    for group in SEARCH_ORDER:
         if matches := [match for plural in group for match in _search(site, plural, name)]:
             break
     # Replace each matching VM node with libvirt's record of that VM, which has more details.
@@ -157,10 +157,10 @@ def _search_all(site: Site, name: str) -> list[Match]:
 
 
 def _search(site: Site, plural: str, name: str) -> list[Match]:
-    return [Match(plural, view) for view in CATALOG[plural].select(_readable(site, plural), name)]
+    return [Match(plural, view) for view in CATALOG[plural].select(_read_if_available(site, plural), name)]
 
 
-def _readable(site: Site, plural: str) -> Sequence[Any]:
+def _read_if_available(site: Site, plural: str) -> Sequence[Any]:
     """Return the objects of one type, or nothing if the hosts or VMs cannot be listed.
 
     A tenant is not allowed to list hosts, and a host without libvirt cannot list VMs.

@@ -84,7 +84,7 @@ def example_outside(host: HostNetwork) -> Outside:
 
 def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4Network:
     """Return a documentation subnet (RFC 5737). Avoid `taken` and the host's subnets if possible."""
-    return next(_unused(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
+    return next(_unused_subnets(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
 
 
 def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) -> list[IPv4Network]:
@@ -95,7 +95,7 @@ def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) 
         # Fall back to the shared address space (RFC 6598) if a VPN routes all private ranges.
         IPv4Network("100.64.0.0/16").subnets(new_prefix=24),
     )
-    subnets = list(islice(_unused(candidates, [*taken, *_host_subnets(host)]), count))
+    subnets = list(islice(_unused_subnets(candidates, [*taken, *_host_subnets(host)]), count))
     if len(subnets) < count:
         raise UserError(
             "cannot choose a subnet for the VMs, because the host's routes cover all private addresses",
@@ -104,7 +104,7 @@ def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) 
     return subnets
 
 
-def _unused(candidates: Iterable[IPv4Network], taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
+def _unused_subnets(candidates: Iterable[IPv4Network], taken: Sequence[IPv4Network]) -> Iterator[IPv4Network]:
     return (subnet for subnet in candidates if not any(map(subnet.overlaps, taken)))
 
 

@@ -41,27 +41,27 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
     Raise UserError if the requested device cannot be an uplink.
     """
     if request.interface is not None:
-        return _requested(request.interface, request.template, host)
+        return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
     # Prefer a veth device whose peer is in a Linux bridge, because such a pair was created as an uplink. Any
     # other veth device is less likely to be the uplink than a bond or a NIC.
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
-        return _choice(free[0], request.template, host, proposed=True)
+        return _build_choice(free[0], request.template, host, proposed=True)
     # Do not share the device of the default route, because that device carries the tunnels.
     if request.template is Template.OVERLAY:
         return None
     for route in host.default_routes:
         interface = host.interface(route.device)
         if interface in usable and (request.template is Template.NAT or _can_share_trunk(interface)):
-            return _choice(interface, request.template, host, proposed=True)
+            return _build_choice(interface, request.template, host, proposed=True)
     return None
 
 
 def obstacle(interface: HostInterface, host: HostNetwork) -> str:
     """Return the reason not to propose a device as the uplink, or an empty string if the device is fine."""
-    if reason := _unusable(interface, host):
+    if reason := _reason_unusable(interface, host):
         return reason
     if interface.promiscuous and interface.kind != "bridge":
         return (
@@ -71,7 +71,7 @@ def obstacle(interface: HostInterface, host: HostNetwork) -> str:
     return ""
 
 
-def _unusable(interface: HostInterface, host: HostNetwork) -> str:
+def _reason_unusable(interface: HostInterface, host: HostNetwork) -> str:
     name = interface.name
     has_ports = any(port.master == name for port in host.interfaces)
     reasons = (
@@ -118,11 +118,11 @@ def _bridge_behind(interface: HostInterface, host: HostNetwork) -> str:
     return bridge.name if bridge is not None and bridge.kind == "bridge" and not bridge.owned else ""
 
 
-def _requested(name: str, template: Template, host: HostNetwork) -> UplinkChoice:
+def _check_requested_device(name: str, template: Template, host: HostNetwork) -> UplinkChoice:
     interface = host.interface(name)
     if interface is None:
         return UplinkChoice(name, check=f"This host has no device named {name}. Check the name.")
-    if reason := _unusable(interface, host):
+    if reason := _reason_unusable(interface, host):
         raise UserError(
             f"--interface: {name} cannot be an uplink, because {reason}",
             "specify another device. If you omit --interface, 'vswitchctl init' proposes a device",
@@ -132,10 +132,10 @@ def _requested(name: str, template: Template, host: HostNetwork) -> UplinkChoice
             f"--interface: {name} is a Linux bridge, which the template '{template}' cannot use",
             "choose a NIC or a bond that is not in a bridge",
         )
-    return _choice(interface, template, host, proposed=False)
+    return _build_choice(interface, template, host, proposed=False)
 
 
-def _choice(
+def _build_choice(
     interface: HostInterface, template: Template, host: HostNetwork, *, proposed: bool
 ) -> UplinkChoice:
     name = interface.name

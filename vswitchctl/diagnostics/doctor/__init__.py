@@ -50,10 +50,10 @@ def list_checks() -> list[HostCheck]:
 def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:
     """Return the results of all checks. Set `has_health` if the caller adds the health monitor's results."""
     checks = [check for check in list_checks() if not (has_health and check.is_covered_by_health)]
-    return (*_daemon(facts), *(finding for check in checks for finding in check.run(facts)))
+    return (*_check_daemon(facts), *(finding for check in checks for finding in check.run(facts)))
 
 
-def _daemon(facts: HostFacts) -> tuple[FindingView, ...]:
+def _check_daemon(facts: HostFacts) -> tuple[FindingView, ...]:
     if facts.daemon:
         return (
             FindingView(
@@ -67,15 +67,15 @@ def _daemon(facts: HostFacts) -> tuple[FindingView, ...]:
                 ),
                 remedy="start the daemon: sudo vswitchctl up",
             ),
-            *_unknown(facts),
+            *_report_skipped_checks(facts),
         )
     return (
         FindingView(area="daemon", check="daemon", level="ok", found="the daemon replies"),
-        *_unknown(facts),
+        *_report_skipped_checks(facts),
     )
 
 
-def _unknown(facts: HostFacts) -> tuple[FindingView, ...]:
+def _report_skipped_checks(facts: HostFacts) -> tuple[FindingView, ...]:
     return tuple(
         FindingView(
             area="daemon", check=check, level="warning", found=f"not checked: {reason}",

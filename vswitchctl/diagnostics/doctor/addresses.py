@@ -16,7 +16,7 @@ from vswitchctl.model.views.doctor import FindingView
 _finding = partial(FindingView, area="paths", check="addresses", level="warning")
 
 
-class Idle(NamedTuple):
+class UnreachableAddresses(NamedTuple):
     """A device whose IP addresses are unreachable.
 
     `entity` names the topology node that owns the device, and `found` describes the problem.
@@ -32,14 +32,16 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     kernel_bridges = {bridge.name for bridge in facts.switch.bridges if bridge.datapath in ("", "system")}
     for _, stored in sorted(facts.intent.items()):
         topology = local_part(stored.topology, facts.host, stored.home)
-        for unreachable in idle_addresses(topology, facts.devices, kernel_bridges):
+        for unreachable in find_unreachable_addresses(topology, facts.devices, kernel_bridges):
             yield _finding(
                 found=unreachable.found, remedy=unreachable.remedy,
                 topology=topology.name, entity=unreachable.entity, source=stored.source(unreachable.entity),
             )  # fmt: skip
 
 
-def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[str]) -> Iterator[Idle]:
+def find_unreachable_addresses(
+    local: Topology, devices: Mapping[str, Device], kernel: set[str]
+) -> Iterator[UnreachableAddresses]:
     """Yield the devices of a topology that have unreachable IP addresses.
 
     `local` is the part of the topology on this host, and `kernel` names the bridges that use the kernel
@@ -48,14 +50,14 @@ def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[s
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:
-            yield from _idle(
+            yield from _report_device_addresses(
                 name,
                 name,
                 f"The address is on the internal device of bridge '{name}', which receives no packets",
                 devices,
             )
         elif type(node) is LinuxBridge and not node.external:
-            yield from _idle(
+            yield from _report_device_addresses(
                 name,
                 name,
                 f"The address is on Linux bridge '{name}', which does not deliver packets to the host",
@@ -66,7 +68,7 @@ def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[s
             uplink = local.nodes.get(end)
             if isinstance(uplink, Uplink) and neighbour in kernel:
                 for device in uplink.interfaces:
-                    yield from _idle(
+                    yield from _report_device_addresses(
                         end,
                         device,
                         f"The address is on device '{device}', which is a port of the kernel datapath",
@@ -74,12 +76,14 @@ def idle_addresses(local: Topology, devices: Mapping[str, Device], kernel: set[s
                     )
 
 
-def _idle(name: str, device: str, reason: str, devices: Mapping[str, Device]) -> Iterator[Idle]:
+def _report_device_addresses(
+    name: str, device: str, reason: str, devices: Mapping[str, Device]
+) -> Iterator[UnreachableAddresses]:
     host_device = devices.get(device)
     if host_device is not None and host_device.addresses:
         addresses = ", ".join(sorted(host_device.addresses))
         problem = ". ".join((f"this host's address {addresses} is unreachable", reason))
-        yield Idle(
+        yield UnreachableAddresses(
             f"nodes/{name}",
             problem,
             (

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.compiler.vm_nics import VmNic, vm_nics
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
@@ -23,13 +23,17 @@ def autostart_findings(
     """Yield a warning for each NIC that can send traffic at boot before Open vSwitch filters the traffic."""
     for name, stored in intent.items():
         topology = stored.topology
-        nics = [vm for vm in vm_nics(topology, domains) if vm.domain.autostart and vm.nic.type in PLUGGABLE]
+        nics = [
+            vm
+            for vm in vm_nics(topology, domains)
+            if vm.domain.autostart and vm.nic.type in TAP_INTERFACE_TYPES
+        ]
         if not nics:
             continue
         bridges = {f"interfaces/{end}": neighbour for link in topology.links for end, neighbour in link.ways}
         for vm in nics:
             bridge = bridges.get(vm.entity, "")
-            exposure = _exposure(vm, missing_hooks)
+            exposure = _describe_exposure(vm, missing_hooks)
             # A NIC that is linked to a Linux bridge has no ACLs and no port security at any time.
             if exposure is None or not isinstance(topology.nodes.get(bridge), Bridge):
                 continue
@@ -47,7 +51,7 @@ def autostart_findings(
             )
 
 
-def _exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
+def _describe_exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
     """Return what a NIC can reach before the daemon connects it to a bridge, and the remedy.
 
     Return None if the NIC cannot reach anything.

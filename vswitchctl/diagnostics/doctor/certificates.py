@@ -9,7 +9,7 @@ from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
 
-DAY = 86400
+SECONDS_PER_DAY = 86400
 
 EXPIRY_WARNING_DAYS = 30
 """The warning starts this many days before a certificate expires, so that a monthly check is sufficient."""
@@ -35,14 +35,14 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _unusable(reason: str) -> str:
+def _describe_unusable(reason: str) -> str:
     """Return the error text for an unusable certificate. The caller prepends the file's path."""
     return f"is unusable: {reason}"
 
 
 def days_left(certificate: CertificateFact, now: float) -> int:
     """Return the number of whole days until a certificate expires, which is negative after expiry."""
-    return int((certificate.expires - now) // DAY)
+    return int((certificate.expires - now) // SECONDS_PER_DAY)
 
 
 def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str, str]]:
@@ -85,13 +85,13 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
     if certificate.key is False:
         yield (
             "error",
-            _unusable("the certificate does not match the private key in the same directory"),
+            _describe_unusable("the certificate does not match the private key in the same directory"),
             remedy,
         )
     if certificate.ca is False:
         yield (
             "error",
-            _unusable(
+            _describe_unusable(
                 "the certificate is not signed by the ca.crt in the same directory, so other hosts reject it"
             ),
             remedy,
@@ -99,7 +99,7 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
     if certificate.host and certificate.name != certificate.host:
         yield (
             "error",
-            _unusable(
+            _describe_unusable(
                 f"the certificate was issued for host '{certificate.name}', but this host is "
                 f"'{certificate.host}'"
             ),

@@ -23,13 +23,13 @@ from vswitchctl.diagnostics.doctor.reconcile import compile_findings, hang_findi
 from vswitchctl.diagnostics.doctor.switch_facts import switch_facts
 from vswitchctl.diagnostics.inventory.protections import filter_views, service_views
 from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
-from vswitchctl.drivers.echo import echoes
+from vswitchctl.drivers.echo import ping_addresses
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.place import OvsPlace
+from vswitchctl.drivers.ovsdb.place import OvsLocator
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.restart_log import RestartLog
-from vswitchctl.drivers.processes.supervisor_process import unsupervised
+from vswitchctl.drivers.processes.supervisor_process import has_supervisor_died
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.feature import load_hooks
@@ -42,10 +42,10 @@ from vswitchctl.model.state.host_facts import (
     CertificateFact,
     DatabaseFacts,
     Device,
-    Echo,
     FileFact,
     ForeignFacts,
     HostFacts,
+    PingResult,
     SwitchFacts,
 )
 from vswitchctl.model.state.host_protection import ForeignDevices
@@ -92,7 +92,7 @@ class Doctor:
     The class is thread-safe. It pauses the reconcile loop while it reads flows and meters.
     """
 
-    def __init__(self, place: OvsPlace, store: IntentDatabase, loop: LoopHandle) -> None:
+    def __init__(self, place: OvsLocator, store: IntentDatabase, loop: LoopHandle) -> None:
         self._place = place
         self._store = store
         self._loop = loop
@@ -106,11 +106,11 @@ class Doctor:
             with loop.paused():  # Wait until the current reconcile pass ends or is reported as hanging.
                 pass
         except Unreachable:  # The reconcile loop may be stuck in a driver, so read the host with new drivers.
-            host_findings = diagnose_alone(self._settings, "", has_health=True)
+            host_findings = diagnose_without_daemon(self._settings, "", has_health=True)
             return *hang_findings(loop), *compile_findings(loop), *host_findings
         host_findings = (
             *self._host_findings(),
-            *self._refused(),
+            *self._check_refused_flows(),
             *self._check_switch(),
             *boot_findings(loop),
         )
@@ -142,7 +142,7 @@ class Doctor:
                 with suppress(Unreachable):  # Another check reports a switch that does not reply.
                     yield from check(host)
 
-    def _refused(self) -> tuple[FindingView, ...]:
+    def _check_refused_flows(self) -> tuple[FindingView, ...]:
         """Return errors for the flows that Open vSwitch refused to install."""
         findings: list[FindingView] = []
         with (
@@ -163,11 +163,11 @@ class Doctor:
     def _counts(self, ovs: ObservedOvs) -> tuple[Mapping[str, int], Mapping[str, int]]:
         with self._loop.paused():
             return (
-                {bridge: self._foreign_flows(bridge) for bridge in ovs.owned.bridges},
+                {bridge: self._count_foreign_flows(bridge) for bridge in ovs.owned.bridges},
                 {bridge: len(self._loop.meters(bridge).foreign) for bridge in ovs.owned.bridges},
             )
 
-    def _foreign_flows(self, bridge: str) -> int:
+    def _count_foreign_flows(self, bridge: str) -> int:
         """Count the flows that other programs added to a bridge.
 
         The tables of learned flows are read from the switch, because the reconcile loop receives no updates
@@ -180,19 +180,21 @@ class Doctor:
         )
 
 
-def diagnose_alone(settings: Settings, daemon: str, *, has_health: bool = False) -> tuple[FindingView, ...]:
+def diagnose_without_daemon(
+    settings: Settings, daemon: str, *, has_health: bool = False
+) -> tuple[FindingView, ...]:
     """Diagnose the host without the daemon's drivers.
 
     If no daemon replies, `daemon` contains the reason.
     """
     with ExitStack() as stack:
-        sources = _alone(settings, stack)
+        sources = _create_standalone_sources(settings, stack)
         facts = host_facts(settings, sources, daemon, ping_hosts=not has_health)
-        protections = _protections_alone(settings, sources)
+        protections = _read_protections(settings, sources)
         return *findings(facts, has_health=has_health), *protection_findings(protections)
 
 
-def _protections_alone(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
+def _read_protections(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
     """Read the state of the filters and services that protect the host from its endpoints.
 
     This function works without a daemon. It ignores read errors, because other checks report them.
@@ -209,7 +211,7 @@ def _protections_alone(settings: Settings, reads: FactSources) -> tuple[Protecti
     return ()
 
 
-def _alone(settings: Settings, stack: ExitStack) -> FactSources:
+def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSources:
     """Return fact sources that work without the daemon and create their drivers on demand."""
 
     def intent() -> Intent:
@@ -242,7 +244,7 @@ def _alone(settings: Settings, stack: ExitStack) -> FactSources:
 
 
 @contextmanager
-def _noting(unknown: dict[str, str], what: str) -> Iterator[None]:
+def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
     """Catch a read error and store it in `unknown`, so that the check is reported as skipped."""
     try:
         yield
@@ -259,32 +261,32 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     intent: Intent = {}
     mtus: dict[Device, int] = {}
     devices: Mapping[str, HostDevice] = {}
-    ping_results: dict[str, Echo] = {}
+    ping_results: dict[str, PingResult] = {}
     queued: Mapping[str, bool] = {}
     bonds: Mapping[Owner, BondState] = {}
     foreign, files, certificates = ForeignFacts(), list[FileFact](), list[CertificateFact]()
     if not database.unknown:
-        with _noting(unknown, "topologies"):
+        with _record_read_error(unknown, "topologies"):
             intent = reads.intent()
-    with _noting(unknown, "devices"):
+    with _record_read_error(unknown, "devices"):
         observed = reads.netlink()
-        devices, mtus = observed.addressed, _mtus(observed, intent)
-    with _noting(unknown, "ways to other hosts"):
-        ping_results |= echoes(_ping_sizes(intent, settings.host)) if ping_hosts else {}
+        devices, mtus = observed.addressed, _read_mtus(observed, intent)
+    with _record_read_error(unknown, "ways to other hosts"):
+        ping_results |= ping_addresses(_ping_sizes(intent, settings.host)) if ping_hosts else {}
     if not switch.unknown:
-        with _noting(unknown, "foreign objects"):
-            foreign = _foreign(reads, switch)
-        with _noting(unknown, "queues"):
-            queued = _queued(reads)
-        with _noting(unknown, "bonds"):
+        with _record_read_error(unknown, "foreign objects"):
+            foreign = _read_foreign_facts(reads, switch)
+        with _record_read_error(unknown, "queues"):
+            queued = _check_qdiscs(reads)
+        with _record_read_error(unknown, "bonds"):
             ovs = reads.ovs()
             managed_ports = ovs.owned.ports
             bonds = {
                 managed_ports[key].owner: bond for key, bond in ovs.bonds.items() if key in managed_ports
             }
-    with _noting(unknown, "permissions"):
-        files += _files(settings)
-    with _noting(unknown, "certificates"):
+    with _record_read_error(unknown, "permissions"):
+        files += _read_file_facts(settings)
+    with _record_read_error(unknown, "certificates"):
         from vswitchctl.pki.authority import certificate_facts  # The cryptography package is slow to import.
 
         certificates += certificate_facts(settings)
@@ -296,8 +298,8 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     restarts = (*RestartLog(settings.run_dir).read(), *RestartLog(DIRECTORY).read())
     return HostFacts(
         daemon, switch, database, tuple(files), kernel_facts(), intent, mtus, foreign, reads.libvirt, unknown,
-        tuple(certificates), settings.host, ping_results, _nics(reads.domains), devices, queued,
-        restart_problems(restarts, time.time()), unsupervised(settings),
+        tuple(certificates), settings.host, ping_results, _collect_nic_mtus(reads.domains), devices, queued,
+        restart_problems(restarts, time.time()), has_supervisor_died(settings),
         absent_addresses(settings), bonds, services,
     )  # fmt: skip
 
@@ -324,7 +326,7 @@ def database_facts(settings: Settings) -> DatabaseFacts:
     return DatabaseFacts(remote, served=cluster.schema_version, wanted=expected_version, cluster=cluster)
 
 
-def _mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
+def _read_mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
     mtus: dict[Device, int] = {}
     for veth in observed.owned.veths.values():
         for end in (veth.a, veth.b):
@@ -335,7 +337,7 @@ def _mtus(observed: ObservedNetlink, intent: Intent) -> dict[Device, int]:
     return mtus | {("", name): mtu for name, mtu in device_mtus(names).items()}
 
 
-def _nics(domains: Iterable[Domain]) -> dict[VifKey, int]:
+def _collect_nic_mtus(domains: Iterable[Domain]) -> dict[VifKey, int]:
     return {
         VifKey(name, nic.mac): nic.mtu or DEFAULT_MTU
         for domain in domains
@@ -344,14 +346,14 @@ def _nics(domains: Iterable[Domain]) -> dict[VifKey, int]:
     }
 
 
-def _foreign(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:
+def _read_foreign_facts(reads: FactSources, switch: SwitchFacts) -> ForeignFacts:
     ovs = reads.ovs()
     flows, meters = reads.counts(ovs) if not switch.vswitchd else ({}, {})
     owned = {key.name for key in ovs.owned.ports}
     return ForeignFacts(ovs.foreign, flows, meters, reads.filtered() & owned)
 
 
-def _queued(reads: FactSources) -> dict[str, bool]:
+def _check_qdiscs(reads: FactSources) -> dict[str, bool]:
     """Return, for each port with QoS queues, whether all of its devices have an HTB qdisc."""
     managed_ports = reads.ovs().owned.ports.items()
     ports = {key.name: spec.devices(key.name) for key, spec in managed_ports if spec.queues is not None}
@@ -359,7 +361,7 @@ def _queued(reads: FactSources) -> dict[str, bool]:
     return {name: all(qdiscs.get(device) == "htb" for device in ports[name]) for name in ports}
 
 
-def _files(settings: Settings) -> Iterator[FileFact]:
+def _read_file_facts(settings: Settings) -> Iterator[FileFact]:
     ovs = settings.private_ovs_rundir
     for path in (settings.run_dir, settings.state_dir):
         yield file_fact(path, "directory")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.cluster.faults import faults
-from vswitchctl.drivers.processes.database_file import numbers
+from vswitchctl.drivers.processes.database_file import parse_version
 from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
@@ -31,7 +31,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         for fault in cluster_faults:
             yield _finding(check="cluster", level=fault.level, found=fault.found, remedy=fault.remedy)
         if not any(fault.level == "error" for fault in cluster_faults):
-            yield _schema(database)
+            yield _check_schema(database)
     for file in facts.files:
         if file.kind == "database" and file.size > LARGE_DATABASE_BYTES:
             yield _finding(
@@ -42,13 +42,13 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
             )
 
 
-def _schema(database: DatabaseFacts) -> FindingView:
+def _check_schema(database: DatabaseFacts) -> FindingView:
     check, served, wanted = "intent database", database.served, database.wanted
     if served == wanted:
         return _finding(
             check=check, level="ok", found=f"the database replies at {database.remote} (schema {served})"
         )
-    if numbers(served or "0") > numbers(wanted):
+    if parse_version(served or "0") > parse_version(wanted):
         remedy = "upgrade this host to the version of vswitchctl that converted the database"
     elif database.cluster is not None and database.cluster.kind == "remote":
         remedy = (

@@ -11,17 +11,17 @@ from functools import partial
 from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
-WRITERS, READERS = 0o022, 0o044
+NON_OWNER_WRITE_BITS, NON_OWNER_READ_BITS = 0o022, 0o044
 """These masks select the write bits and the read bits for 'group' and 'others' in a file mode."""
 
-_WANTED = {"directory": 0o700, "socket": 0o600, "database": 0o600}
+_RECOMMENDED_MODES = {"directory": 0o700, "socket": 0o600, "database": 0o600}
 
 _finding = partial(FindingView, area="files")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     existing_files = [file for file in facts.files if file.mode is not None]
-    problems = [finding for file in existing_files if (finding := _file(file)) is not None]
+    problems = [finding for file in existing_files if (finding := _check_permissions(file)) is not None]
     yield from problems
     if not problems:
         yield _finding(
@@ -31,7 +31,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _file(file: FileFact) -> FindingView | None:
+def _check_permissions(file: FileFact) -> FindingView | None:
     mode = file.mode or 0
     if file.uid != 0:
         return _finding(
@@ -40,7 +40,13 @@ def _file(file: FileFact) -> FindingView | None:
         )  # fmt: skip
     # Only databases must be unreadable. Connecting to a socket requires write permission (unix(7)), and the
     # files in a directory have their own modes.
-    level = "error" if mode & WRITERS else "warning" if file.kind == "database" and mode & READERS else None
+    level = (
+        "error"
+        if mode & NON_OWNER_WRITE_BITS
+        else "warning"
+        if file.kind == "database" and mode & NON_OWNER_READ_BITS
+        else None
+    )
     if level is None:
         return None
     target = f"{file.kind} {file.path}"
@@ -48,7 +54,7 @@ def _file(file: FileFact) -> FindingView | None:
         check="permissions",
         level=level,
         found=f"users other than root can write the {target} (mode {mode:04o})"
-        if mode & WRITERS
+        if mode & NON_OWNER_WRITE_BITS
         else f"users other than root can read the {target} (mode {mode:04o})",
-        remedy=f"restrict the permissions: chmod {_WANTED[file.kind]:04o} {file.path}",
+        remedy=f"restrict the permissions: chmod {_RECOMMENDED_MODES[file.kind]:04o} {file.path}",
     )

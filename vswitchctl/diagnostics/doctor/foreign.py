@@ -16,7 +16,12 @@ _finding = partial(FindingView, area="foreign", level="warning")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    problems = [*_objects(facts), *_mirrors(facts), *_counted(facts), *_tc(facts)]
+    problems = [
+        *_check_ports_and_qos(facts),
+        *_check_mirrors(facts),
+        *_check_flows_and_meters(facts),
+        *_check_tc_filters(facts),
+    ]
     yield from problems
     if not problems and "foreign objects" not in facts.unknown:
         yield FindingView(
@@ -27,7 +32,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _objects(facts: HostFacts) -> Iterator[FindingView]:
+def _check_ports_and_qos(facts: HostFacts) -> Iterator[FindingView]:
     for foreign in facts.foreign.objects:
         if foreign.kind == "port":
             port = f"{foreign.name} {foreign.detail}".rstrip()
@@ -46,7 +51,7 @@ def _objects(facts: HostFacts) -> Iterator[FindingView]:
             )
 
 
-def _mirrors(facts: HostFacts) -> Iterator[FindingView]:
+def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
     for mirror in sorted(facts.switch.mirrors, key=lambda mirror: (mirror.bridge, mirror.name, mirror.uuid)):
         effect, is_error = _mirror_effect(mirror)
         owner = mirror.output_owner
@@ -107,7 +112,7 @@ def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
     return f"another program created the mirror {name}, which copies packets to {output}", False
 
 
-def _counted(facts: HostFacts) -> Iterator[FindingView]:
+def _check_flows_and_meters(facts: HostFacts) -> Iterator[FindingView]:
     for bridge, count in sorted(facts.foreign.flows.items()):
         if count:
             yield _finding(
@@ -128,7 +133,7 @@ def _counted(facts: HostFacts) -> Iterator[FindingView]:
             )  # fmt: skip
 
 
-def _tc(facts: HostFacts) -> Iterator[FindingView]:
+def _check_tc_filters(facts: HostFacts) -> Iterator[FindingView]:
     for device in sorted(facts.foreign.filtered):
         yield _finding(
             check="tc",

@@ -50,10 +50,10 @@ def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
                 cause=fault.cause,
             )
         if parts and not faults:
-            yield FindingView(area=area, check=check, level="ok", found=_summary(parts))
+            yield FindingView(area=area, check=check, level="ok", found=_summarize_health(parts))
 
 
-def _summary(parts: list[HealthView]) -> str:
+def _summarize_health(parts: list[HealthView]) -> str:
     """Return a text such as '3 working, 1 inactive'."""
     words = {Health.OK: "working", Health.INACTIVE: "inactive", Health.UNCHECKED: "unchecked"}
     counts = {word: sum(part.health is health for part in parts) for health, word in words.items()}

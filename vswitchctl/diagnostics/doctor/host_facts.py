@@ -50,18 +50,18 @@ def kernel_facts() -> KernelFacts:
     loaded = frozenset(name for name in MODULES if Path("/sys/module", name).is_dir())
     return KernelFacts(
         loaded=loaded,
-        found=frozenset(_loadable()) | frozenset(_built_in()),
-        capabilities=_capabilities(),
-        synchronised=_synchronised(),
+        found=frozenset(_list_installed_modules()) | frozenset(_list_built_in_modules()),
+        capabilities=_read_capabilities(),
+        synchronised=_is_clock_synchronised(),
         now=time.time(),
         built=Path(vswitchctl.__file__).stat().st_mtime,
-        sysctls={name: value for name in SYSCTLS if (value := _sysctl(name)) is not None},
-        connections=_connections(),
+        sysctls={name: value for name in SYSCTLS if (value := _read_sysctl(name)) is not None},
+        connections=_read_conntrack_usage(),
         missing_helper_modules=missing_helper_modules(),
     )
 
 
-def _loadable() -> Iterator[str]:
+def _list_installed_modules() -> Iterator[str]:
     """Yield the names from `MODULES` that are installed for the running kernel.
 
     An installed module appears as `NAME.ko...` in modules.dep or modules.builtin (depmod(8)).
@@ -73,18 +73,18 @@ def _loadable() -> Iterator[str]:
             yield from (name.replace("-", "_") for name in names if name.replace("-", "_") in MODULES)
 
 
-def _built_in() -> Iterator[str]:
+def _list_built_in_modules() -> Iterator[str]:
     with contextlib.suppress(OSError):
         text = gzip.decompress(Path("/proc/config.gz").read_bytes()).decode()
         yield from (name for name, option in MODULES.items() if f"\n{option}=y\n" in text)
 
 
-def _capabilities() -> int:
+def _read_capabilities() -> int:
     match = re.search(r"^CapEff:\s*([0-9a-f]+)$", Path("/proc/self/status").read_text(), re.MULTILINE)
     return int(match[1], 16) if match else 0
 
 
-def _synchronised() -> bool | None:
+def _is_clock_synchronised() -> bool | None:
     """Return whether the clock is synchronised, or None if the state is unknown.
 
     The marker file of systemd-timesyncd is checked first, and the kernel is queried if the file is missing.
@@ -95,16 +95,16 @@ def _synchronised() -> bool | None:
     return None if state < 0 else bool(state != _TIME_ERROR)
 
 
-def _sysctl(name: str) -> str | None:
+def _read_sysctl(name: str) -> str | None:
     try:
         return Path("/proc/sys", *name.split(".")).read_text().strip()
     except OSError:
         return None
 
 
-def _connections() -> tuple[int, int] | None:
+def _read_conntrack_usage() -> tuple[int, int] | None:
     """Return the number of conntrack entries in this network namespace, and the kernel's limit."""
-    used, maximum = (_sysctl(f"net.netfilter.nf_conntrack_{name}") for name in ("count", "max"))
+    used, maximum = (_read_sysctl(f"net.netfilter.nf_conntrack_{name}") for name in ("count", "max"))
     return None if used is None or maximum is None else (int(used), int(maximum))
 
 
@@ -123,10 +123,10 @@ def file_fact(path: Path, kind: Literal["directory", "socket", "database"]) -> F
 def device_mtus(names: Collection[str]) -> dict[str, int]:
     """Return the MTU of each named device that exists in this network namespace (netdevice(7))."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as ioctl_socket:
-        return dict(_mtus(ioctl_socket, names))
+        return dict(_read_mtus(ioctl_socket, names))
 
 
-def _mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
+def _read_mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
     for name in names:
         request = struct.pack("16sI12x", name.encode()[:15], 0)
         with contextlib.suppress(OSError):  # The topology's status already reports a missing device.
@@ -140,13 +140,13 @@ def absent_addresses(settings: Settings) -> dict[str, str]:
     """
     listen_settings = {"api_listen": settings.api_addresses, "peer_listen": settings.peer_listen.split()}
     absent = {
-        setting: ", ".join(filter(_is_absent, map(_address, texts)))
+        setting: ", ".join(filter(_is_absent, map(_parse_address, texts)))
         for setting, texts in listen_settings.items()
     }
     return {setting: addresses for setting, addresses in absent.items() if addresses}
 
 
-def _address(text: str) -> str:
+def _parse_address(text: str) -> str:
     """Extract the IP address from 'ADDRESS', 'ADDRESS:PORT' or '[ADDRESS]:PORT'."""
     for address in (text, text.rpartition(":")[0]):
         with contextlib.suppress(ValueError):

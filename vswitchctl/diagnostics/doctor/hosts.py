@@ -11,7 +11,7 @@ from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.inventory import HostView
 
-CLOCK_SECONDS: Final = 5.0
+MAX_CLOCK_SKEW: Final = 5.0
 """Clocks may differ by this many seconds before `doctor` warns.
 
 Synchronised clocks differ only by milliseconds, but a busy host can be slow to reply.
@@ -30,12 +30,12 @@ def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterat
     `asked` and `answered` are the local times before and after the other hosts reported their clocks.
     """
     views = tuple(hosts)
-    text = split_text({view.name: (view.database, view.address) for view in views})
+    text = describe_split_brain({view.name: (view.database, view.address) for view in views})
     if text:
         yield FindingView(
             area="database", check="cluster", level="error", found=text, remedy=SPLIT_REMEDY,
         )  # fmt: skip
-    yield from _clocks(views, asked, answered)
+    yield from _check_clock_skew(views, asked, answered)
 
 
 SPLIT_REMEDY: Final = (
@@ -49,12 +49,12 @@ That cluster then has all topologies, so the joining hosts do not delete any of 
 """
 
 
-def split_text(followed: Mapping[str, tuple[str, str]]) -> str:
+def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
     """Describe which hosts use which database cluster, or return '' if there is only one cluster.
 
     `followed` maps each host name to its `HostView.database` and `HostView.address`.
     """
-    clusters = followers(followed)
+    clusters = group_hosts_by_cluster(followed)
     if len(clusters) < 2:
         return ""
     parts = (f"cluster {name[:ID_DIGITS]} ({', '.join(hosts)})" for name, hosts in clusters.items())
@@ -71,14 +71,14 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
             yield f"host {host.name}: {problem}; for a remedy, run 'vswitchctl doctor' on that host"
 
 
-def followers(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
+def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     """Return the hosts that use each database cluster, by cluster UUID.
 
     `followed` maps each host name to its `HostView.database` and `HostView.address`. A host that is not a
     cluster member reports a server address instead of a UUID. Such a host is assigned to the cluster of the
     member with that address. Hosts whose cluster is unknown are omitted.
     """
-    clusters = {_ip(address): name for name, address in followed.values() if name and ":" not in name}
+    clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)
     for host, (name, _) in sorted(followed.items()):
         cluster = clusters.get(hosts_of(name)[0], "") if ":" in name else name
@@ -90,12 +90,12 @@ def followers(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, .
     }
 
 
-def _ip(address: str) -> str:
+def _strip_port(address: str) -> str:
     """Extract the IP address from a string such as '192.0.2.1:6644' or '[2001:db8::1]:6644'."""
     return address.rpartition(":")[0].strip("[]")
 
 
-def _clocks(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
+def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
     """Yield a warning for each host whose clock differs from the median of all clocks.
 
     A difference that the delay between request and reply can explain is ignored.
@@ -107,7 +107,7 @@ def _clocks(views: Iterable[HostView], asked: float, answered: float) -> Iterato
         return
     median_offset = median_low(offsets.values())
     accurate_hosts = [
-        host for host, offset in offsets.items() if abs(offset - median_offset) <= CLOCK_SECONDS
+        host for host, offset in offsets.items() if abs(offset - median_offset) <= MAX_CLOCK_SKEW
     ]
     for host, offset in offsets.items():
         if host not in accurate_hosts:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
 
-from vswitchctl.diagnostics.doctor.switch import connection_table
+from vswitchctl.diagnostics.doctor.switch import check_connection_table
 from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.doctor import FindingView
@@ -16,7 +16,7 @@ CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
 
 BRIDGE_FILTERS = ("net.bridge.bridge-nf-call-iptables", "net.bridge.bridge-nf-call-ip6tables")
 RP_FILTER = "net.ipv4.conf.all.rp_filter"
-STRICT = "1"
+RP_FILTER_STRICT = "1"
 """This value of rp_filter selects strict reverse path filtering (RFC 3704 section 2.2).
 
 The kernel then drops a packet if the route back to its source uses another device.
@@ -27,18 +27,18 @@ _finding = partial(FindingView, area="kernel")
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     kernel = facts.kernel
-    yield _modules(kernel, _needed(facts))
-    yield from _nat_helpers(facts)
-    yield _capabilities(kernel)
-    yield _clock(kernel)
-    yield from _settings(facts)
+    yield _check_modules(kernel, _required_modules(facts))
+    yield from _check_nat_helpers(facts)
+    yield _check_capabilities(kernel)
+    yield _check_clock(kernel)
+    yield from _check_sysctls(facts)
     if kernel.connections is not None and any(
         bridge.datapath in ("", "system") for bridge in facts.switch.bridges
     ):
-        yield connection_table("kernel", *kernel.connections, "sysctl net.netfilter.nf_conntrack_max")
+        yield check_connection_table("kernel", *kernel.connections, "sysctl net.netfilter.nf_conntrack_max")
 
 
-def _kinds(intent: Intent) -> set[str]:
+def _node_kinds(intent: Intent) -> set[str]:
     return {node.kind for stored in intent.values() for node in stored.topology.nodes.values()}
 
 
@@ -48,14 +48,14 @@ def _has_linux_bridges(facts: HostFacts) -> bool:
     A topology can declare a Linux bridge. VMs on the userspace datapath also use Linux bridges (see
     `checksum_detour.py`).
     """
-    kinds = _kinds(facts.intent)
+    kinds = _node_kinds(facts.intent)
     userspace = any(
         bridge.owner is not None and bridge.datapath == "netdev" for bridge in facts.switch.bridges
     )
     return "linux-bridge" in kinds or ("vm" in kinds and userspace)
 
 
-def _needed(facts: HostFacts) -> set[str]:
+def _required_modules(facts: HostFacts) -> set[str]:
     needed = {"veth", "tun"}  # ovs-vswitchd creates a TUN/TAP device for each userspace bridge.
     if _has_linux_bridges(facts):
         needed.add("bridge")
@@ -64,7 +64,7 @@ def _needed(facts: HostFacts) -> set[str]:
     return needed
 
 
-def _modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
+def _check_modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
     missing = sorted(needed - kernel.loaded - kernel.found)
     if missing:
         return _finding(
@@ -76,10 +76,10 @@ def _modules(kernel: KernelFacts, needed: set[str]) -> FindingView:
     return _finding(check="modules", level="ok", found=f"available: {', '.join(sorted(needed))}")
 
 
-def _nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
+def _check_nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
     missing = sorted(facts.kernel.missing_helper_modules)
     routers = (router for stored in facts.intent.values() for router in stored.topology.routers.values())
-    if missing and "openvswitch" in _needed(facts) and any(router.outside for router in routers):
+    if missing and "openvswitch" in _required_modules(facts) and any(router.outside for router in routers):
         yield _finding(
             check="NAT helpers",
             level="warning",
@@ -91,7 +91,7 @@ def _nat_helpers(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def _capabilities(kernel: KernelFacts) -> FindingView:
+def _check_capabilities(kernel: KernelFacts) -> FindingView:
     missing = [name for name, bit in CAPABILITIES.items() if not kernel.capabilities >> bit & 1]
     if missing:
         return _finding(
@@ -105,7 +105,7 @@ def _capabilities(kernel: KernelFacts) -> FindingView:
     )
 
 
-def _clock(kernel: KernelFacts) -> FindingView:
+def _check_clock(kernel: KernelFacts) -> FindingView:
     when = f"{datetime.fromtimestamp(kernel.now, UTC):%Y-%m-%d %H:%M:%SZ}"
     if kernel.now < kernel.built:
         return _finding(
@@ -127,7 +127,7 @@ def _clock(kernel: KernelFacts) -> FindingView:
     return _finding(check="clock", level="ok", found=when)
 
 
-def _settings(facts: HostFacts) -> Iterator[FindingView]:
+def _check_sysctls(facts: HostFacts) -> Iterator[FindingView]:
     kernel = facts.kernel
     warnings = []
     filters = [name for name in BRIDGE_FILTERS if kernel.sysctls.get(name) == "1"]
@@ -146,7 +146,7 @@ def _settings(facts: HostFacts) -> Iterator[FindingView]:
                 ),
             )
         )
-    if kernel.sysctls.get(RP_FILTER) == STRICT and "tun" in _kinds(facts.intent):
+    if kernel.sysctls.get(RP_FILTER) == RP_FILTER_STRICT and "tun" in _node_kinds(facts.intent):
         warnings.append(
             _finding(
                 check="sysctls",

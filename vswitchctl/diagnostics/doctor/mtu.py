@@ -14,7 +14,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, link_name
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.topology.graph.mtu import long_packets
+from vswitchctl.topology.graph.mtu import find_mtu_problems
 from vswitchctl.topology.graph.paths import forwarding, pair, wires
 
 _finding = partial(FindingView, area="paths")
@@ -36,14 +36,14 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     checked_count = 0
     all_ok = True
     for _, stored in sorted(facts.intent.items()):
-        oversized = [*_wide_interfaces(stored), *_wide_guests(stored, facts.nics)]
+        oversized = [*_check_interface_mtus(stored), *_check_vm_mtus(stored, facts.nics)]
         requirements = [need for need in required_mtus(stored.topology) if need.device in facts.mtus]
         unmet = [need for need in requirements if facts.mtus[need.device] < need.mtu]
         checked_count += len(requirements)
         all_ok = all_ok and not unmet and not oversized
         yield from oversized
         for need in unmet:
-            yield _too_small(stored, need, facts.mtus[need.device])
+            yield _report_small_mtu(stored, need, facts.mtus[need.device])
     if all_ok:
         yield _finding(
             check="MTU",
@@ -86,7 +86,7 @@ def networks_of_links(topology: Topology) -> Mapping[str, set[str]]:
     return networks
 
 
-def _too_small(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
+def _report_small_mtu(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
     namespace, device = need.device
     location = f"{device} in namespace {namespace}" if namespace else device
     ip_command = f"ip -n {namespace}" if namespace else "ip"
@@ -103,7 +103,7 @@ def _too_small(stored: Stored, need: RequiredMtu, mtu: int) -> FindingView:
     )
 
 
-def _wide_interfaces(stored: Stored) -> Iterator[FindingView]:
+def _check_interface_mtus(stored: Stored) -> Iterator[FindingView]:
     topology = stored.topology
     for end, interface in topology.endpoints().items():
         mtu = topology.networks[interface.network].mtu
@@ -123,8 +123,8 @@ def _wide_interfaces(stored: Stored) -> Iterator[FindingView]:
             )
 
 
-def _wide_guests(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[FindingView]:
-    for entity, problem, remedy in long_packets(stored.topology, lambda key: nics.get(key, 0)):
+def _check_vm_mtus(stored: Stored, nics: Mapping[VifKey, int]) -> Iterator[FindingView]:
+    for entity, problem, remedy in find_mtu_problems(stored.topology, lambda key: nics.get(key, 0)):
         end = entity.removeprefix("interfaces/")
         yield _finding(
             check="MTU", level="warning", found=f"{end}: {problem}", remedy=remedy,

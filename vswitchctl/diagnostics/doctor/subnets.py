@@ -23,7 +23,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     The stored value is not corrected, because only the topology's author knows the intended subnet.
     """
     for name, stored in sorted(facts.intent.items()):
-        for location, cidr in _named(stored.topology):
+        for location, cidr in _list_prefixes(stored.topology):
             network = ip_network(cidr)
             if network.prefixlen == network.max_prefixlen and ends_in_zero(network.network_address):
                 address = network.network_address
@@ -41,7 +41,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 )
 
 
-def _named(topology: Topology) -> Iterator[tuple[str, str]]:
+def _list_prefixes(topology: Topology) -> Iterator[tuple[str, str]]:
     """Yield the location and value of every prefix in the ACLs, groups, networks and routes."""
     for name, rules in topology.acls.items():
         for number, rule in enumerate(rules, 1):

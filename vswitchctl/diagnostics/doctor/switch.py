@@ -14,7 +14,7 @@ from vswitchctl.plurals import counted
 MIN_OVS_VERSION = (3, 1)
 """This is the oldest version of Open vSwitch that vswitchctl supports."""
 
-MANY, TOO_MANY = 0.8, 0.95
+CONNTRACK_WARNING_RATIO, CONNTRACK_ERROR_RATIO = 0.8, 0.95
 """A conntrack table causes a warning when it is 80% full, and an error when it is 95% full."""
 
 _finding = partial(FindingView, area="switch")
@@ -22,7 +22,7 @@ _finding = partial(FindingView, area="switch")
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
     switch = facts.switch
-    yield _vswitchd(switch)
+    yield _check_vswitchd(switch)
     if switch.unknown:
         yield _finding(
             check="Open vSwitch database", level="error", found=switch.unknown,
@@ -32,16 +32,16 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     yield _finding(
         check="Open vSwitch database", level="ok", found=f"the database replies at {switch.remote}"
     )
-    yield _version(switch)
-    yield _datapath(switch, "openvswitch" in facts.kernel.loaded)
-    yield _offload(switch)
-    yield from _bridges(switch)
-    yield _managers(switch)
+    yield _check_version(switch)
+    yield _check_datapath(switch, "openvswitch" in facts.kernel.loaded)
+    yield _check_offload(switch)
+    yield from _check_bridges(switch)
+    yield _check_managers(switch)
     if switch.connections is not None and any(bridge.datapath == "netdev" for bridge in switch.bridges):
-        yield connection_table("switch", *switch.connections, "ovs-appctl dpctl/ct-set-maxconns")
+        yield check_connection_table("switch", *switch.connections, "ovs-appctl dpctl/ct-set-maxconns")
 
 
-def _vswitchd(switch: SwitchFacts) -> FindingView:
+def _check_vswitchd(switch: SwitchFacts) -> FindingView:
     if switch.vswitchd:
         return _finding(
             check="ovs-vswitchd", level="error", found=switch.vswitchd,
@@ -50,7 +50,7 @@ def _vswitchd(switch: SwitchFacts) -> FindingView:
     return _finding(check="ovs-vswitchd", level="ok", found="ovs-vswitchd replies")
 
 
-def _version(switch: SwitchFacts) -> FindingView:
+def _check_version(switch: SwitchFacts) -> FindingView:
     numbers = re.match(r"(\d+)\.(\d+)", switch.version)
     minimum = ".".join(map(str, MIN_OVS_VERSION))
     if numbers is None:
@@ -70,7 +70,7 @@ def _version(switch: SwitchFacts) -> FindingView:
     return _finding(check="version", level="ok", found=f"Open vSwitch {switch.version}")
 
 
-def _datapath(switch: SwitchFacts, module: bool) -> FindingView:
+def _check_datapath(switch: SwitchFacts, module: bool) -> FindingView:
     kinds = Counter(bridge.datapath or "system" for bridge in switch.bridges if bridge.owner is not None)
     used = ", ".join(f"{kind} for {counted(count, 'bridge')}" for kind, count in sorted(kinds.items()))
     loaded = (
@@ -86,7 +86,7 @@ def _datapath(switch: SwitchFacts, module: bool) -> FindingView:
     return _finding(check="datapath", level="ok", found=f"{used or 'no bridges yet'}; {loaded}")
 
 
-def _offload(switch: SwitchFacts) -> FindingView:
+def _check_offload(switch: SwitchFacts) -> FindingView:
     """Warn if hardware offload is in effect, because a NIC may not count or meter offloaded flows."""
     check = "hardware offload"
     if not switch.hardware_offload:
@@ -108,7 +108,7 @@ def _offload(switch: SwitchFacts) -> FindingView:
     )
 
 
-def _bridges(switch: SwitchFacts) -> Iterator[FindingView]:
+def _check_bridges(switch: SwitchFacts) -> Iterator[FindingView]:
     owned = [bridge for bridge in switch.bridges if bridge.owner is not None]
     all_ok = True
     for bridge in owned:
@@ -141,7 +141,7 @@ def _bridges(switch: SwitchFacts) -> Iterator[FindingView]:
         )
 
 
-def _managers(switch: SwitchFacts) -> FindingView:
+def _check_managers(switch: SwitchFacts) -> FindingView:
     managers = [*switch.managers, *([f"OVN at {switch.ovn}"] if switch.ovn else [])]
     if not managers:
         return _finding(check="managers", level="ok", found="no other controller manages this Open vSwitch")
@@ -156,19 +156,19 @@ def _managers(switch: SwitchFacts) -> FindingView:
     )
 
 
-def connection_table(area: Area, used: int, maximum: int, setting: str) -> FindingView:
+def check_connection_table(area: Area, used: int, maximum: int, setting: str) -> FindingView:
     """Report how full a conntrack table is. A full table drops new connections.
 
     `setting` is the command that raises the table's limit.
     """
     used_fraction = used / maximum if maximum else 0.0
     usage = f"{used} of {maximum} connections"
-    if used_fraction < MANY:
+    if used_fraction < CONNTRACK_WARNING_RATIO:
         return FindingView(area=area, check="connection table", level="ok", found=usage)
     return FindingView(
         area=area,
         check="connection table",
-        level="error" if used_fraction >= TOO_MANY else "warning",
+        level="error" if used_fraction >= CONNTRACK_ERROR_RATIO else "warning",
         found=usage,
         remedy=(
             f"raise the limit of the connection table ({setting}), or list the connections that fill it: "

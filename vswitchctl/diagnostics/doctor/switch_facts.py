@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.place import start_remedy
-from vswitchctl.drivers.ovsdb.select import Row, many, select
+from vswitchctl.drivers.ovsdb.select import Row, as_list, select
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.host_facts import BridgeFact, MirrorFact, SwitchFacts
 from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner
 from vswitchctl.time_scale import scaled
 
-SECONDS = scaled(3.0)
+REPLY_TIMEOUT = scaled(3.0)
 """This timeout is short, because a user is waiting and a working Open vSwitch replies immediately."""
 
 COLUMNS = {
@@ -36,15 +36,15 @@ MIRROR_COLUMNS = {
 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
     """Read the state of Open vSwitch. Connection errors are stored in the result and not raised."""
-    appctl = Unixctl(rundir, SECONDS)
+    appctl = Unixctl(rundir, REPLY_TIMEOUT)
     vswitchd, connections = "", None
     try:
         appctl("version")
-        connections = _connections(appctl)
+        connections = _read_conntrack_usage(appctl)
     except (Unreachable, UserError) as error:
         vswitchd = error.message
     try:
-        tables = select(remote, "Open_vSwitch", COLUMNS, SECONDS)
+        tables = select(remote, "Open_vSwitch", COLUMNS, REPLY_TIMEOUT)
         has_mirrors = any(row["mirrors"] and _owner(row) for row in tables["Bridge"])
         mirrors = tuple(_read_mirrors(remote)) if has_mirrors else ()
     except Unreachable as error:
@@ -57,12 +57,12 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
         remote=remote,
         vswitchd=vswitchd,
         start=start_remedy(remote),
-        version=_text(root.get("ovs_version", "")),
+        version=_optional_text(root.get("ovs_version", "")),
         hardware_offload=config.get("hw-offload") == "true",
         dpdk=bool(root.get("dpdk_initialized")),
-        managers=_targets(root.get("manager_options", []), tables["Manager"]),
+        managers=_resolve_targets(root.get("manager_options", []), tables["Manager"]),
         ovn=ids.get("ovn-remote", ""),
-        bridges=tuple(_bridge(row, tables["Controller"]) for row in tables["Bridge"]),
+        bridges=tuple(_parse_bridge(row, tables["Controller"]) for row in tables["Bridge"]),
         connections=connections,
         mirrors=mirrors,
     )
@@ -70,16 +70,16 @@ def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
 
 def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
     """Yield the mirrors of the managed bridges. Raise Unreachable if the database does not reply."""
-    tables = select(remote, "Open_vSwitch", MIRROR_COLUMNS, SECONDS)
+    tables = select(remote, "Open_vSwitch", MIRROR_COLUMNS, REPLY_TIMEOUT)
     all_ports = {row["_uuid"]: row for row in tables["Port"]}
     mirrors = {row["_uuid"]: row for row in tables["Mirror"]}
     for bridge in filter(_owner, tables["Bridge"]):
-        ports = {uuid: all_ports[uuid] for uuid in many(bridge["ports"])}
-        for uuid in many(bridge["mirrors"]):
+        ports = {uuid: all_ports[uuid] for uuid in as_list(bridge["ports"])}
+        for uuid in as_list(bridge["mirrors"]):
             mirror = mirrors[uuid]
             # Open vSwitch ignores output_vlan if there is an output port, and ignores the whole mirror if
             # that port is on another bridge: see mirror_configure in vswitchd/bridge.c.
-            output = ports.get(_text(mirror["output_port"]))
+            output = ports.get(_optional_text(mirror["output_port"]))
             yield MirrorFact(
                 bridge["name"],
                 uuid,
@@ -98,7 +98,7 @@ def _owner(row: Row) -> Owner | None:
     return parse_owner(row["external_ids"].get(OWNER_KEY, ""))
 
 
-def _connections(appctl: Unixctl) -> tuple[int, int] | None:
+def _read_conntrack_usage(appctl: Unixctl) -> tuple[int, int] | None:
     """Return the number of conntrack entries in the userspace datapath, and the table's limit.
 
     Return None if the switch has no userspace datapath.
@@ -112,16 +112,18 @@ def _connections(appctl: Unixctl) -> tuple[int, int] | None:
     return used, maximum
 
 
-def _bridge(row: Row, controllers: list[Row]) -> BridgeFact:
-    targets = _targets(row["controller"], controllers)
-    return BridgeFact(row["name"], _owner(row), row["datapath_type"], _text(row["fail_mode"]), targets)
+def _parse_bridge(row: Row, controllers: list[Row]) -> BridgeFact:
+    targets = _resolve_targets(row["controller"], controllers)
+    return BridgeFact(
+        row["name"], _owner(row), row["datapath_type"], _optional_text(row["fail_mode"]), targets
+    )
 
 
-def _targets(references: Any, rows: list[Row]) -> tuple[str, ...]:
-    uuids = set(many(references))
+def _resolve_targets(references: Any, rows: list[Row]) -> tuple[str, ...]:
+    uuids = set(as_list(references))
     return tuple(sorted(row["target"] for row in rows if row["_uuid"] in uuids))
 
 
-def _text(value: Any) -> str:
+def _optional_text(value: Any) -> str:
     """Return the value of an optional OVSDB column as a string, or '' if the column is empty."""
     return "" if value == [] else str(value)

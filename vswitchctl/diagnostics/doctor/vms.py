@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from functools import partial
 
-from vswitchctl.compiler.libvirt_protection import UNPLUGGED, unprotected
+from vswitchctl.compiler.libvirt_protection import NEXT_START_WARNING, find_unprotected_interfaces
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.intent import Intent, Stored
@@ -16,25 +16,25 @@ from vswitchctl.topology.graph.paths import wires
 _finding = partial(FindingView, area="libvirt", level="warning")
 
 
-Learned = Mapping[str, Mapping[str, str]]
+LearnedMacPorts = Mapping[str, Mapping[str, str]]
 """This type maps a Linux bridge and a MAC address to the port on which the bridge learned the address.
 
 Ports that vswitchctl manages are omitted.
 """
 
 
-def findings(intent: Intent, host: str, vms: VmFacts, learned: Learned) -> Iterator[FindingView]:
+def findings(intent: Intent, host: str, vms: VmFacts, learned: LearnedMacPorts) -> Iterator[FindingView]:
     for stored in intent.values():
         local = local_part(stored.topology, host, stored.home)
-        yield from _renamed(local, vms)
-        yield from _doubled(stored, local, learned)
-        for end, unprotected_end in unprotected(local, vms):
+        yield from _check_renamed_vms(local, vms)
+        yield from _check_duplicate_macs(stored, local, learned)
+        for end, unprotected_end in find_unprotected_interfaces(local, vms):
             subject = f"{local.name}/interfaces/{end}: {unprotected_end.what}"
-            remedy = f"{unprotected_end.remedy}. {UNPLUGGED[0].upper()}{UNPLUGGED[1:]}"
+            remedy = f"{unprotected_end.remedy}. {NEXT_START_WARNING[0].upper()}{NEXT_START_WARNING[1:]}"
             yield _finding(check="protection", found=subject, remedy=remedy)
 
 
-def _renamed(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
+def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
     for name, node in local.nodes.items():
         if not isinstance(node, Vm) or node.domain in vms.domains:
             continue
@@ -54,7 +54,7 @@ def _renamed(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
             )
 
 
-def _doubled(stored: Stored, local: Topology, learned: Learned) -> Iterator[FindingView]:
+def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPorts) -> Iterator[FindingView]:
     """Warn if a Linux bridge has learned an interface's MAC address on an unmanaged port."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():

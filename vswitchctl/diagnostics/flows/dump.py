@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from vswitchctl.drivers.openflow.observed import FlowDump
 
 
-class FlowReads:
+class SharedFlowReader:
     """A reader of flows that lets concurrent callers share the dump that is in progress.
 
     A finished dump is not cached, so a later call sees the current flows. `moment` returns a version marker.
@@ -20,23 +20,23 @@ class FlowReads:
         self._read = read
         self._moment = moment
         self._lock = threading.Lock()
-        self._under_way: dict[str, tuple[Hashable, Future[FlowDump]]] = {}
+        self._running_dumps: dict[str, tuple[Hashable, Future[FlowDump]]] = {}
 
     def __call__(self, bridge: str) -> FlowDump:
         """Return the flows of a bridge. If the dump fails, raise its exception."""
         moment = self._moment()
         with self._lock:
-            running_dump = self._under_way.get(bridge)
+            running_dump = self._running_dumps.get(bridge)
             if running_dump is not None and running_dump[0] == moment:
                 new_dump = None
             else:
                 new_dump = running_dump = moment, Future[FlowDump]()
-                self._under_way[bridge] = new_dump
+                self._running_dumps[bridge] = new_dump
         if new_dump is not None:
-            self._begin(bridge, new_dump)
+            self._run_dump(bridge, new_dump)
         return running_dump[1].result()
 
-    def _begin(self, bridge: str, entry: tuple[Hashable, Future[FlowDump]]) -> None:
+    def _run_dump(self, bridge: str, entry: tuple[Hashable, Future[FlowDump]]) -> None:
         try:
             entry[1].set_result(self._read(bridge))
         except BaseException as error:  # noqa: BLE001
@@ -44,5 +44,5 @@ class FlowReads:
             entry[1].set_exception(error)
         finally:
             with self._lock:
-                if self._under_way.get(bridge) is entry:
-                    del self._under_way[bridge]
+                if self._running_dumps.get(bridge) is entry:
+                    del self._running_dumps[bridge]

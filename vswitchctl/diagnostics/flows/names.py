@@ -14,8 +14,8 @@ from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
 from vswitchctl.pipeline.words import Names
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.queries.hashed_numbers import router_numbers, set_numbers
+from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ class HostNames:
     @cached_property
     def _sets(self) -> Mapping[str, Mapping[int, str]]:
         return {
-            name: {number: " + ".join(names) for names, number in set_numbers(stored.topology).items()}
+            name: {number: " + ".join(names) for names, number in number_acl_sets(stored.topology).items()}
             for name, stored in self.intent.items()
         }
 
@@ -190,7 +190,7 @@ class HostNames:
     def bridge(self, name: str) -> OvsBridgeSpec:
         """Return the specification of a bridge. Raise NotFound if the bridge does not exist."""
         if name not in self.bridges:
-            raise NotFound(f"bridge '{name}' does not exist", _remedy(name, self.bridges, "bridges"))
+            raise NotFound(f"bridge '{name}' does not exist", _suggest_names(name, self.bridges, "bridges"))
         return self.bridges[name]
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
@@ -217,21 +217,24 @@ class HostNames:
 
     def topology(self, name: str) -> Stored:
         if name not in self.intent:
-            raise NotFound(f"topology '{name}' does not exist", _remedy(name, self.intent, "topologies"))
+            raise NotFound(
+                f"topology '{name}' does not exist", _suggest_names(name, self.intent, "topologies")
+            )
         return self.intent[name]
 
     def network(self, text: str) -> Scope:
-        return _union(
-            self._of_networks(stored, [name]) for stored, name in self._found("networks", "network", text)
+        return _merge_scopes(
+            self._of_networks(stored, [name])
+            for stored, name in self._find_entities("networks", "network", text)
         )
 
     def tenant(self, text: str) -> Scope:
-        return _union(
-            self._of_tenant(stored, name) for stored, name in self._found("tenants", "tenant", text)
+        return _merge_scopes(
+            self._of_tenant(stored, name) for stored, name in self._find_entities("tenants", "tenant", text)
         )
 
     def acl(self, text: str) -> Scope:
-        matches = self._found("acls", "ACL", text)
+        matches = self._find_entities("acls", "ACL", text)
         return Scope(frozenset(Owner(stored.topology.name, f"acls/{name}") for stored, name in matches))
 
     def port(self, text: str) -> Scope:
@@ -239,7 +242,7 @@ class HostNames:
 
         The name can be an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
         """
-        topology, name = _split(text)
+        topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()
         for stored in self._stored(topology):
             ends = [end for end in stored.topology.endpoints() if name in (end, split_end(end)[0])]
@@ -260,7 +263,7 @@ class HostNames:
             ends = {end for stored in self.intent.values() for end in stored.topology.endpoints()}
             raise NotFound(
                 f"port '{text}' does not exist",
-                _remedy(text, ends, "endpoints") or "to list the ports, run: vswitchctl show ports",
+                _suggest_names(text, ends, "endpoints") or "to list the ports, run: vswitchctl show ports",
             )
         return Scope(
             frozenset(owners),
@@ -284,7 +287,7 @@ class HostNames:
                 )
             )
         )  # fmt: skip
-        return _union((tenant_scope, self._of_networks(stored, networks)))
+        return _merge_scopes((tenant_scope, self._of_networks(stored, networks)))
 
     def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
         """Select the given networks together with their endpoints, links, ACLs and Linux bridges."""
@@ -311,24 +314,24 @@ class HostNames:
     def _stored(self, topology: str | None) -> Iterator[Stored]:
         yield from self.intent.values() if topology is None else (self.topology(topology),)
 
-    def _found(self, section: str, noun: str, text: str) -> list[tuple[Stored, str]]:
-        topology, name = _split(text)
+    def _find_entities(self, section: str, noun: str, text: str) -> list[tuple[Stored, str]]:
+        topology, name = _split_topology_prefix(text)
         matches = [
             (stored, name) for stored in self._stored(topology) if name in getattr(stored.topology, section)
         ]
         if not matches:
             names = {key for stored in self.intent.values() for key in getattr(stored.topology, section)}
-            raise NotFound(f"{noun} '{text}' does not exist", _remedy(name, names, f"{noun}s"))
+            raise NotFound(f"{noun} '{text}' does not exist", _suggest_names(name, names, f"{noun}s"))
         return matches
 
 
-def _split(text: str) -> tuple[str | None, str]:
+def _split_topology_prefix(text: str) -> tuple[str | None, str]:
     """Split a text such as 'two-tenants/red' into the topology (None if omitted) and the name."""
     topology, slash, name = text.rpartition("/")
     return (topology if slash else None), name
 
 
-def _union(scopes: Iterable[Scope]) -> Scope:
+def _merge_scopes(scopes: Iterable[Scope]) -> Scope:
     owners: set[Owner] = set()
     tags: set[tuple[str, int]] = set()
     for scope in scopes:
@@ -337,5 +340,5 @@ def _union(scopes: Iterable[Scope]) -> Scope:
     return Scope(frozenset(owners), frozenset(tags))
 
 
-def _remedy(name: str, known: Iterable[str], noun: str) -> str:
-    return one_of(name, sorted(known), f"use one of these {noun}:")
+def _suggest_names(name: str, known: Iterable[str], noun: str) -> str:
+    return suggest_name(name, sorted(known), f"use one of these {noun}:")

@@ -21,31 +21,33 @@ A protocol keyword such as 'tcp' has the empty string as its value.
 MAX_TEXT_LENGTH = 4096
 """A packet description may have this many characters, twice as many as all fields together need."""
 
-_SIX = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
-_WORDS = {(str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number}
+_IPV6_KEYWORDS = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
+_PROTOCOL_KEYWORDS = {
+    (str(ethernet), str(number)): word for word, (ethernet, number) in PROTOCOLS.items() if number
+}
 _PORT_FIELDS = {f"{protocol}_{side}" for protocol in ("tcp", "udp", "sctp") for side in ("src", "dst")}
-_INNER = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
+_METADATA_PREFIXES = ("reg", "metadata", "ct_", "conj_id", "pkt_mark", "tun_")
 """Fields with these prefixes are switch metadata, not packet headers."""
 
 
-def headers_of(text: str) -> Headers:
+def parse_headers(text: str) -> Headers:
     """Parse a text such as 'tcp,ip_src=10.1.0.22,tcp_dst=80'. Raise UserError if it is invalid."""
-    known_fields([port_apart(text)[0]])
+    known_fields([split_in_port(text)[0]])
     words = [word.strip() for word in text.split(",") if word.strip()]
     protocols = {word for word in words if word in PROTOCOLS}
     headers: Headers = {"ip" if word == "ipv4" else word: "" for word in protocols}
     for word in words:
         if word not in protocols:
             name, _, value = word.partition("=")
-            name = _named(name, value, protocols)
+            name = _canonical_field_name(name, value, protocols)
             if name in _PORT_FIELDS:
                 with suppress(ValueError):
                     value = str(int(value, 0))  # Conntrack prints ports in decimal.
             headers[name] = value
-    return _with_word(headers)
+    return _use_protocol_keyword(headers)
 
 
-def port_apart(text: str) -> tuple[str, str]:
+def split_in_port(text: str) -> tuple[str, str]:
     """Return a packet description without its in_port field, and the value of in_port.
 
     The value may be a device name, which the field parser would reject. Raise UserError if the description is
@@ -61,7 +63,7 @@ def port_apart(text: str) -> tuple[str, str]:
     return ",".join(word for word in words if not word.startswith("in_port=")), "".join(ports[:1])
 
 
-def _named(name: str, value: str, protocols: set[str]) -> str:
+def _canonical_field_name(name: str, value: str, protocols: set[str]) -> str:
     name = ALIASES.get(name, name)
     if name == "vlan":
         name = "dl_vlan"
@@ -70,7 +72,7 @@ def _named(name: str, value: str, protocols: set[str]) -> str:
     if name in ("tp_src", "tp_dst"):
         word = next(word for word in ("tcp", "udp", "sctp") if {word, f"{word}6"} & protocols)
         name = name.replace("tp", word)
-    if name in REGISTERS or name.startswith(_INNER):
+    if name in REGISTERS or name.startswith(_METADATA_PREFIXES):
         raise UserError(
             f"field '{name}' is not a packet header",
             "to set the conntrack state, use --ct-state, --established or --connection",
@@ -82,7 +84,7 @@ def _named(name: str, value: str, protocols: set[str]) -> str:
     return name
 
 
-def _with_word(headers: Headers) -> Headers:
+def _use_protocol_keyword(headers: Headers) -> Headers:
     """Replace dl_type and nw_proto with a protocol keyword such as 'tcp', if a keyword exists.
 
     Open vSwitch rejects `tcp_dst` without the keyword.
@@ -91,8 +93,8 @@ def _with_word(headers: Headers) -> Headers:
         pair = str(int(headers["dl_type"], 0)), str(int(headers["nw_proto"], 0))
     except (KeyError, ValueError):
         return headers
-    if pair in _WORDS:
-        headers = {_WORDS[pair]: "", **headers}
+    if pair in _PROTOCOL_KEYWORDS:
+        headers = {_PROTOCOL_KEYWORDS[pair]: "", **headers}
         del headers["dl_type"], headers["nw_proto"]
     return headers
 
@@ -103,12 +105,12 @@ def protocol_word(headers: Headers) -> str:
     return next(iter((*ip_protocols, *(word for word in headers if word in PROTOCOLS))), "")
 
 
-def of_version(protocol: str, version: int) -> str:
+def keyword_for_ip_version(protocol: str, version: int) -> str:
     """Return the protocol keyword for an IP version, for example 'tcp6' for TCP over IPv6."""
-    return _SIX[protocol] if version == 6 else protocol
+    return _IPV6_KEYWORDS[protocol] if version == 6 else protocol
 
 
-def known_of(headers: Headers) -> KnownFields:
+def headers_to_known_fields(headers: Headers) -> KnownFields:
     """Convert headers that Open vSwitch printed to values and masks. Skip unsupported fields."""
     return known_fields(
         f"{name}={value}" if value else name

@@ -22,7 +22,7 @@ from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
 FieldMatches = Mapping[int, tuple[int, int]]
 """`FieldMatches` maps the OXM class and number of each matched field to a value and a mask."""
 
-_FULL = {
+_FULL_MASKS = {
     header & ~0x1FF: field.full for field in FIELDS.values() for header in (field.header, field.action_header)
 }
 _CONJ_ID = CONJ_ID.header & ~0x1FF
@@ -45,23 +45,23 @@ class _Clause(NamedTuple):
     wants: FieldMatches
 
 
-def hits(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
+def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
     """Return the flows that a packet with the known fields may hit, usually one flow per table."""
     matching_flows = [(key, value) for key, value in flows if would_match(key[3:], known)]
-    known_bits = {field: _certain(field, known) for field in known}
+    known_bits = {field: _known_bit_mask(field, known) for field in known}
     clauses = defaultdict[tuple[int, int], list[_Clause]](list)
     regular_flows = list[FlowKey]()
     for key, value in matching_flows:
-        parts = list(_conditions(value))
+        parts = list(_decode_conjunctions(value))
         for clause, clause_count, conj_id in parts:
-            open_matches = _unknown(_wants(key), known_bits)
+            open_matches = _match_on_unknown_bits(_decode_match(key), known_bits)
             clauses[table_id(key), conj_id].append(_Clause(clause, clause_count, priority(key), open_matches))
         if not parts:
             regular_flows.append(key)
-    shadowing = _Before()
+    shadowing = _ShadowIndex()
     candidates = list[FlowKey]()
     for key in regular_flows:
-        open_matches = dict(_unknown(_wants(key), known_bits))
+        open_matches = dict(_match_on_unknown_bits(_decode_match(key), known_bits))
         conjunctive = _CONJ_ID in open_matches
         conj_id, _ = open_matches.pop(_CONJ_ID, (0, 0))
         matching_clauses = clauses[table_id(key), conj_id]
@@ -70,12 +70,12 @@ def hits(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> froz
         ):
             continue  # The packet matches no flow for at least one clause of the conjunction.
         candidates.append(key)
-        if not conjunctive or _all_met(matching_clauses, priority(key), open_matches):
+        if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
             shadowing.add(key, open_matches)
     return frozenset(key for key in candidates if not shadowing.takes(key))
 
 
-class _Before:
+class _ShadowIndex:
     """An index that detects flows that are shadowed by flows of higher priority.
 
     The index groups flows by table and by matched fields, so that each group needs only one lookup.
@@ -93,7 +93,7 @@ class _Before:
 
     def takes(self, key: FlowKey) -> bool:
         """Check whether every packet that matches a flow also matches a flow of higher priority."""
-        matches = _wants(key)
+        matches = _decode_match(key)
         for shape, highest in self._tables[table_id(key)].items():
             values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
             if any(
@@ -106,7 +106,7 @@ class _Before:
         return False
 
 
-def _all_met(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
+def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
     """Check whether a packet that matches `wants` satisfies every clause of a conjunctive match.
 
     Only clause flows with the priority `level` count.
@@ -119,21 +119,21 @@ def _all_met(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> boo
     return bool(met) and len(met) == next(iter(met.values()))
 
 
-def _wants(key: FlowKey) -> FieldMatches:
+def _decode_match(key: FlowKey) -> FieldMatches:
     """Return the value and the mask of each field that a flow matches."""
     matches = {}
     for field, value, mask in oxm_fields(key[3:]):
-        matches[field] = value, _FULL.get(field, -1) if mask < 0 else mask
+        matches[field] = value, _FULL_MASKS.get(field, -1) if mask < 0 else mask
     return matches
 
 
-def _unknown(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
+def _match_on_unknown_bits(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
     """Return the part of a match that tests bits whose value in the packet is unknown."""
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
 
-def _certain(field: int, known: KnownFields) -> int:
+def _known_bit_mask(field: int, known: KnownFields) -> int:
     """Return a mask of the bits that are known and equal in all possible values of a field."""
     parts = known[field]
     return reduce(and_, (alternative.mask for alternative in parts)) & ~reduce(
@@ -141,7 +141,7 @@ def _certain(field: int, known: KnownFields) -> int:
     )
 
 
-def _conditions(value: FlowValue) -> Iterator[tuple[int, int, int]]:
+def _decode_conjunctions(value: FlowValue) -> Iterator[tuple[int, int, int]]:
     """Yield the clause number, the clause count and the ID of each `conjunction` action of a flow."""
     offset = value.find(_CONJUNCTION)
     while offset >= 0:

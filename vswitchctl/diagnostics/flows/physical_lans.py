@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Uplink
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
-from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 
 class LanPaths:
@@ -51,7 +51,7 @@ class LanPaths:
         endpoint of the outer network. The hosts choose the active gateway host at run time.
         """
         topology, network = self._topology, self._network(uplink, vid) or ""
-        routers = sharing_routers(topology).get(network, ())
+        routers = group_routers_by_outside_network(topology).get(network, ())
         hops = (
             topology.nat_hop_mac(name, route.via)
             for name in routers

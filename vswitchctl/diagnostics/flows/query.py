@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames, Scope
-from vswitchctl.diagnostics.flows.packet_hits import hits
+from vswitchctl.diagnostics.flows.packet_hits import find_hit_flows
 from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields, oxm_fields, would_match
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE
@@ -26,7 +26,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.fields import IN_PORT
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
 from vswitchctl.pipeline.words import Names, action_words, match_words
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 Drift = Literal["", "missing", "differs", "stale"]
 
@@ -36,9 +36,9 @@ FlowTest = Callable[[FlowKey, bytes], bool]
 MAX_CACHED_TEXTS = 4096
 """One query caches at most this many descriptions of flow actions."""
 
-_OWNER = cookies.without_rule((1 << 64) - 1)
+_OWNER_MASK = cookies.without_rule((1 << 64) - 1)
 
-WINDOW = 1.0
+DEFAULT_RATE_WINDOW = 1.0
 """Rates are measured over this many seconds if the query does not specify a window."""
 
 
@@ -71,8 +71,8 @@ class Selection:
                 "you specified a rule number, but no ACL name",
                 "specify the ACL, for example with --acl web (acl=web in the API)",
             )
-        self._tables = None if query.table is None else _table_ids(query.table)
-        self._cookie = None if query.cookie is None else _cookie(query.cookie)
+        self._tables = None if query.table is None else _parse_table_ids(query.table)
+        self._cookie = None if query.cookie is None else _parse_cookie(query.cookie)
         self._known: KnownFields = known_fields(query.match)
         self._packet: KnownFields = {} if query.packet is None else known_fields([query.packet], whole=True)
         name_lookups = (
@@ -107,24 +107,26 @@ class Selection:
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
         if self._tables is not None:
-            tests.append(_in_tables(self._tables))
+            tests.append(_build_table_test(self._tables))
         if self._cookie is not None:
-            tests.append(_of_cookie(*self._cookie))
+            tests.append(_build_cookie_test(*self._cookie))
         if self._query.rule is not None:
-            tests.append(_of_rule(self._query.rule, self._names.intent[topology]))
-        tests += [_in_scope(scope, bridge, topology) for scope in self._scopes]
-        tests += [_matching(fields) for fields in (self._known, self._packet) if fields]
+            tests.append(_build_rule_test(self._query.rule, self._names.intent[topology]))
+        tests += [_build_scope_test(scope, bridge, topology) for scope in self._scopes]
+        tests += [_build_match_test(fields) for fields in (self._known, self._packet) if fields]
         if self._packet and flows is not None:
             tables = self._tables
-            hit = hits((flow for flow in flows if tables is None or flow[0][0] in tables), self._packet)
+            hit = find_hit_flows(
+                (flow for flow in flows if tables is None or flow[0][0] in tables), self._packet
+            )
             tests.append(lambda key, value: key in hit)
-        return _all(tests)
+        return _combine_tests(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
         """Return the 6-byte cookie prefixes to which the query is limited, or None if there is no limit."""
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
-        alternatives = [_owners(scope) for scope in scopes]
-        if self._cookie is not None and self._cookie[1] & _OWNER == _OWNER:
+        alternatives = [_cookie_prefixes(scope) for scope in scopes]
+        if self._cookie is not None and self._cookie[1] & _OWNER_MASK == _OWNER_MASK:
             alternatives.append(frozenset({self._cookie[0].to_bytes(8, "big")[:6]}))
         return frozenset.intersection(*alternatives) if alternatives else None
 
@@ -139,7 +141,7 @@ class Selection:
         return Scope(frozenset(owners))
 
 
-def _table_ids(text: str) -> frozenset[int]:
+def _parse_table_ids(text: str) -> frozenset[int]:
     """Convert a comma-separated list of table names or table numbers to table IDs."""
     ids = {table.name: table.id for table in installed_tables().values()}
     table_ids = set()
@@ -151,12 +153,12 @@ def _table_ids(text: str) -> frozenset[int]:
         else:
             raise NotFound(
                 f"OpenFlow table '{word}' does not exist",
-                one_of(word, list(ids), "use one of these tables:") or ", ".join(ids),
+                suggest_name(word, list(ids), "use one of these tables:") or ", ".join(ids),
             )
     return frozenset(table_ids)
 
 
-def _cookie(text: str) -> tuple[int, int]:
+def _parse_cookie(text: str) -> tuple[int, int]:
     value, slash, mask = text.partition("/")
     try:
         mask_bits = int(mask, 0) if slash else (1 << 64) - 1
@@ -168,7 +170,7 @@ def _cookie(text: str) -> tuple[int, int]:
         ) from None
 
 
-def _all(tests: Sequence[FlowTest]) -> FlowTest:
+def _combine_tests(tests: Sequence[FlowTest]) -> FlowTest:
     """Combine several tests into one test that passes only if all of them pass.
 
     The function avoids `all()`, because creating a generator for each flow would dominate the run time.
@@ -178,11 +180,11 @@ def _all(tests: Sequence[FlowTest]) -> FlowTest:
     first = tests[0]
     if len(tests) == 1:
         return first
-    rest = _all(tests[1:])
+    rest = _combine_tests(tests[1:])
     return lambda key, value: first(key, value) and rest(key, value)
 
 
-def _of_rule(number: int, stored: Stored) -> FlowTest:
+def _build_rule_test(number: int, stored: Stored) -> FlowTest:
     """Return a test that selects the flows of the rule with this number.
 
     An encoded flow value begins with the cookie. The cookie of an ACL rule contains the rule's ID from
@@ -203,30 +205,30 @@ def _of_rule(number: int, stored: Stored) -> FlowTest:
     return lambda key, value: value[:8] in marks or (value[6:8] in rule_bytes and value[:6] not in acls)
 
 
-def _in_tables(tables: frozenset[int]) -> FlowTest:
+def _build_table_test(tables: frozenset[int]) -> FlowTest:
     return lambda key, value: key[0] in tables
 
 
-def _of_cookie(expected: int, mask: int) -> FlowTest:
+def _build_cookie_test(expected: int, mask: int) -> FlowTest:
     return lambda key, value: (cookie(value) ^ expected) & mask == 0
 
 
-def _matching(known: KnownFields) -> FlowTest:
+def _build_match_test(known: KnownFields) -> FlowTest:
     return lambda key, value: would_match(key[3:], known)
 
 
-def _in_scope(scope: Scope, bridge: str, topology: str) -> FlowTest:
+def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
     """Return a test that selects the flows that relate to the objects in `scope`.
 
     A flow passes if one of the entities owns it. A flow also passes if it matches one of the networks or
     ports, or loads the network or port into a register.
     """
-    owned = _owners(scope)
+    owned = _cookie_prefixes(scope)
     tags = [tag for tag_topology, tag in scope.tags if tag_topology == topology]
     ports = scope.ports.get(bridge, frozenset())
     if not tags and not ports:
         return lambda key, value: value[:6] in owned
-    loads = [_loaded(NETWORK, tag) for tag in tags] + [_loaded(OUT_PORT, port) for port in ports]
+    loads = [_encode_load(NETWORK, tag) for tag in tags] + [_encode_load(OUT_PORT, port) for port in ports]
     registers = {
         NETWORK.field.header & ~0x1FF: (NETWORK.mask, frozenset(tags)),
         OUT_PORT.field.header & ~0x1FF: (OUT_PORT.mask, ports),
@@ -245,16 +247,16 @@ def _in_scope(scope: Scope, bridge: str, topology: str) -> FlowTest:
     return test
 
 
-def _owners(scope: Scope) -> frozenset[bytes]:
+def _cookie_prefixes(scope: Scope) -> frozenset[bytes]:
     return frozenset(map(cookies.beginning, scope.owners))
 
 
-def _loaded(bits: Bits, value: int) -> bytes:
+def _encode_load(bits: Bits, value: int) -> bytes:
     """Return the encoded action that loads `value` into the given register bits."""
     return b"".join(part for part in load(bits, value).parts if isinstance(part, bytes))
 
 
-def differences(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator[tuple[CountedFlow, Drift]]:
+def find_drift(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator[tuple[CountedFlow, Drift]]:
     """Yield each flow that differs from the desired state, together with the kind of difference.
 
     An extra flow is ignored if the switch learned it or another program installed it.
@@ -267,41 +269,45 @@ def differences(desired: FlowTable, observed: Iterable[CountedFlow]) -> Iterator
             yield flow, "stale"
         elif declared is not None and declared != flow.value:
             yield flow, "differs"
-    yield from ((counted(key, value), "missing") for key, value in missing.items())
+    yield from ((with_zero_counters(key, value), "missing") for key, value in missing.items())
 
 
-def counted(key: FlowKey, value: bytes) -> CountedFlow:
+def with_zero_counters(key: FlowKey, value: bytes) -> CountedFlow:
     """Return a flow with zero counters, to represent a flow that was not read from a switch."""
     return CountedFlow(key, value, 0, 0, 0.0)
 
 
-def in_order(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> Iterator[FoundFlow]:
+def sort_and_paginate(flows: Iterable[FoundFlow], query: FlowQuery, earlier: Rates) -> Iterator[FoundFlow]:
     """Sort and paginate flows as the query specifies.
 
     All flows are held in memory only if the query sorts them and has no limit.
     """
     if query.sort == "none":
         return itertools.islice(flows, query.limit)
-    rank = _rank(query.sort, earlier)
+    rank = _build_sort_key(query.sort, earlier)
     if query.after is not None:
         after = query.after
-        flows = (match for match in flows if _place(match) > after)
+        flows = (match for match in flows if _flow_position(match) > after)
     if query.limit is not None:
         return iter(heapq.nsmallest(query.limit, flows, key=rank))
     return iter(sorted(flows, key=rank))
 
 
-def _rank(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
+def _build_sort_key(sort: str, earlier: Rates) -> Callable[[FoundFlow], tuple[object, ...]]:
     sort_keys: dict[str, Callable[[FoundFlow], float]] = {
         "packets": lambda match: -match.flow.packets,
         "bytes": lambda match: -match.flow.octets,
         "age": lambda match: match.flow.seconds,
         "rate": lambda match: -(rates(match, earlier)[0] or 0.0),
     }
-    return _place if sort not in sort_keys else lambda match: (sort_keys[sort](match), *_place(match))
+    return (
+        _flow_position
+        if sort not in sort_keys
+        else lambda match: (sort_keys[sort](match), *_flow_position(match))
+    )
 
 
-def _place(match: FoundFlow) -> FlowPlace:
+def _flow_position(match: FoundFlow) -> FlowPlace:
     key = match.flow.key
     return match.bridge, key[0], -int.from_bytes(key[1:3], "big"), key[3:]
 

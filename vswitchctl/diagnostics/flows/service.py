@@ -6,17 +6,17 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator, Mapping
 
-from vswitchctl.diagnostics.flows.dump import FlowReads
+from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.query import (
-    WINDOW,
+    DEFAULT_RATE_WINDOW,
     Drift,
     FlowViewer,
     FoundFlow,
     Selection,
-    counted,
-    differences,
-    in_order,
+    find_drift,
+    sort_and_paginate,
+    with_zero_counters,
 )
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.memo import same
@@ -26,7 +26,7 @@ from vswitchctl.model.views.flows import FlowView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 
-_AS_IS: Drift = ""
+_NO_DRIFT: Drift = ""
 
 
 class FlowService:
@@ -39,7 +39,7 @@ class FlowService:
     def __init__(self, store: Database, loop: LoopHandle) -> None:
         self._store = store
         self._loop = loop
-        self._reads = FlowReads(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
+        self._reads = SharedFlowReader(lambda bridge: loop.at(bridge).openflow.dump(bridge), self.moment)
         self._names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
@@ -74,19 +74,25 @@ class FlowService:
         last = self._loop.snapshot().last_pass
         bridges = [bridge for bridge in selection.bridges if bridge in last.desired.flows]
         earlier: Mapping[tuple[str, FlowKey], CountedFlow] = {}
-        window = query.window if query.window is not None else WINDOW if query.sort == "rate" else None
+        window = (
+            query.window
+            if query.window is not None
+            else DEFAULT_RATE_WINDOW
+            if query.sort == "rate"
+            else None
+        )
         if window is not None and query.source != "desired":
             earlier = {
                 (match.bridge, match.flow.key): match.flow
-                for match in self._found(bridges, query, selection, last)
+                for match in self._find_flows(bridges, query, selection, last)
             }
             # The switch does not announce counter changes, so the query waits and reads the counters again.
             threading.Event().wait(window)
-        selected = in_order(self._found(bridges, query, selection, last), query, earlier)
+        selected = sort_and_paginate(self._find_flows(bridges, query, selection, last), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)
         return map(viewer.view, selected)
 
-    def _found(
+    def _find_flows(
         self, bridges: list[str], query: FlowQuery, selection: Selection, last: Pass
     ) -> Iterator[FoundFlow]:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
@@ -103,11 +109,14 @@ class FlowService:
                 owners = selection.owners(bridge)
                 if query.source == "observed":
                     observed_flows = dumps[bridge] if owners is None else dumps[bridge].of(owners)
-                    pairs = ((flow, _AS_IS) for flow in observed_flows)
+                    pairs = ((flow, _NO_DRIFT) for flow in observed_flows)
                 elif query.source == "diff":
-                    pairs = differences(last.desired.flows[bridge].whole, dumps[bridge])
+                    pairs = find_drift(last.desired.flows[bridge].whole, dumps[bridge])
                 else:
-                    pairs = ((counted(*flow), _AS_IS) for flow in last.desired.flows[bridge].entries())
+                    pairs = (
+                        (with_zero_counters(*flow), _NO_DRIFT)
+                        for flow in last.desired.flows[bridge].entries()
+                    )
                 yield from (
                     FoundFlow(bridge, flow, drift)
                     for flow, drift in pairs

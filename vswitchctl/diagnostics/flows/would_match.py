@@ -16,7 +16,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.field_text import FRAGMENTS, is_ipv4, is_ipv6
 from vswitchctl.pipeline.fields import EXPERIMENTER, FIELDS, HAS_MASK, Field
 from vswitchctl.pipeline.registers import REGISTERS
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 ALIASES = {
     "eth_src": "dl_src",
@@ -88,9 +88,9 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     for word in words:
         if word in PROTOCOLS:
             ethernet, number = PROTOCOLS[word]
-            _know(fields, f.ETH_TYPE, (MaskedValue(ethernet, f.ETH_TYPE.full),))
+            _restrict_field(fields, f.ETH_TYPE, (MaskedValue(ethernet, f.ETH_TYPE.full),))
             if number is not None:
-                _know(fields, f.IP_PROTO, (MaskedValue(number, f.IP_PROTO.full),))
+                _restrict_field(fields, f.IP_PROTO, (MaskedValue(number, f.IP_PROTO.full),))
             continue
         name, equals, text = word.partition("=")
         if not equals or not text:
@@ -98,12 +98,12 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
                 f"'{word}' does not have the form FIELD=VALUE",
                 "write a field such as ip_dst=10.1.0.5, or a protocol name such as tcp",
             )
-        field, part = _field_part(name, text, protocol)
-        _know(fields, field, (part,))
+        field, part = _parse_field(name, text, protocol)
+        _restrict_field(fields, field, (part,))
     for field in list(fields):
-        _imply(fields, field)
+        _add_prerequisites(fields, field)
     if whole:
-        _complete(fields)
+        _add_defaults(fields)
     return {
         header & ~0x1FF: parts
         for field, parts in fields.items()
@@ -111,10 +111,10 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
     }
 
 
-OPENING = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
+NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
 """The first packet of a connection has this ct_state: +new+trk-est-rel-rpl-inv."""
 
-_OF_CONNECTION = {
+_CONNTRACK_SOURCE_FIELDS = {
     f.CT_NW_PROTO: (f.IP_PROTO,),
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),
@@ -122,18 +122,20 @@ _OF_CONNECTION = {
 """Conntrack copies each of these ct_* fields from a header of the connection's first packet."""
 
 
-def _complete(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
+def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
     fields.setdefault(f.VLAN_VID, (MaskedValue(0, f.VLAN_VID.full),))
     fields.setdefault(f.IP_FRAG, (MaskedValue(0, f.IP_FRAG.full),))
-    fields.setdefault(f.CT_STATE, (OPENING,))
+    fields.setdefault(f.CT_STATE, (NEW_CONNECTION_STATE,))
     fields.setdefault(f.CT_MARK, (MaskedValue(0, f.CT_MARK.full),))
-    for field, sources in _OF_CONNECTION.items():
+    for field, sources in _CONNTRACK_SOURCE_FIELDS.items():
         for source in sources:
             if source in fields:
                 fields.setdefault(field, fields[source])
 
 
-def _know(fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]) -> None:
+def _restrict_field(
+    fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
+) -> None:
     """Restrict a field to the values that satisfy both its earlier conditions and `parts`."""
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(
@@ -150,22 +152,24 @@ def _know(fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tup
     fields[field] = both
 
 
-def _imply(fields: dict[Field, tuple[MaskedValue, ...]], field: Field) -> None:
+def _add_prerequisites(fields: dict[Field, tuple[MaskedValue, ...]], field: Field) -> None:
     """Add the prerequisites of a field. For example, a packet with ip_dst must be an IP packet."""
     for prerequisite in field.prereq:
         implied = FIELDS[prerequisite.field]
         mask = implied.full if prerequisite.mask < 0 else prerequisite.mask
-        _know(fields, implied, tuple(MaskedValue(value, mask) for value in sorted(prerequisite.values)))
+        _restrict_field(
+            fields, implied, tuple(MaskedValue(value, mask) for value in sorted(prerequisite.values))
+        )
 
 
-def _field_part(name: str, text: str, protocol: int | None) -> tuple[Field, MaskedValue]:
+def _parse_field(name: str, text: str, protocol: int | None) -> tuple[Field, MaskedValue]:
     """Parse a field name and its value, and return the field and the masked value."""
     if name in REGISTERS:
         bits = REGISTERS[name]
-        value, mask = _integers(name, text, bits.width)
+        value, mask = _parse_masked_integer(name, text, bits.width)
         return bits.field, MaskedValue(value << bits.offset, mask << bits.offset)
     if name in ("vlan", "dl_vlan"):
-        value, mask = _integers(name, text, 12)
+        value, mask = _parse_masked_integer(name, text, 12)
         return f.VLAN_VID, MaskedValue(value | VID_PRESENT, mask | VID_PRESENT)
     if name in ("tp_src", "tp_dst"):
         name = _port_field(name, protocol)
@@ -177,10 +181,10 @@ def _field_part(name: str, text: str, protocol: int | None) -> tuple[Field, Mask
         names = sorted({*FIELDS, *ALIASES, *REGISTERS})
         raise UserError(
             f"field '{name}' is unknown",
-            one_of(name, names, "use one of these fields:")
+            suggest_name(name, names, "use one of these fields:")
             or "for the fields and their formats, run: man ovs-fields",
         )
-    return field, _part(field, text)
+    return field, _parse_value(field, text)
 
 
 def _port_field(name: str, protocol: int | None) -> str:
@@ -193,14 +197,14 @@ def _port_field(name: str, protocol: int | None) -> str:
     return name.replace("tp", words[protocol], 1)
 
 
-def _part(field: Field, text: str) -> MaskedValue:
+def _parse_value(field: Field, text: str) -> MaskedValue:
     try:
-        if field.name == "ip_frag" and (words := _fragment(text)):
+        if field.name == "ip_frag" and (words := _parse_fragment(text)):
             return words
         if field is f.CT_STATE and not text[0].isdigit():
-            return _ct_state(text)
+            return _parse_ct_state(text)
         if field.length == 6:
-            return _mac(text)
+            return _parse_mac(text)
         if is_ipv4(field):
             return _network(
                 IPv4Network(text, strict=False) if "/" in text else IPv4Network(IPv4Address(text))
@@ -213,19 +217,19 @@ def _part(field: Field, text: str) -> MaskedValue:
         raise UserError(
             f"{field.name}={text}: {error}", "for the fields and their formats, run: man ovs-fields"
         ) from error
-    return _integers(field.name, text, field.bits)
+    return _parse_masked_integer(field.name, text, field.bits)
 
 
 def _network(network: IPv4Network | IPv6Network) -> MaskedValue:
     return MaskedValue(int(network.network_address), int(network.netmask))
 
 
-def _fragment(text: str) -> MaskedValue | None:
+def _parse_fragment(text: str) -> MaskedValue | None:
     matches = [MaskedValue(*bits) for bits, word in FRAGMENTS.items() if word == text]
     return matches[0] if matches else None
 
 
-def _ct_state(text: str) -> MaskedValue:
+def _parse_ct_state(text: str) -> MaskedValue:
     """Parse a ct_state such as '+trk-inv' or 'trk|new'. Raise KeyError for an unknown flag."""
     value = mask = 0
     for word in text.replace("|", "+").replace("+", " +").replace("-", " -").split():
@@ -235,7 +239,7 @@ def _ct_state(text: str) -> MaskedValue:
     return MaskedValue(value, mask)
 
 
-def _mac(text: str) -> MaskedValue:
+def _parse_mac(text: str) -> MaskedValue:
     """Parse a MAC address with an optional mask. Raise ValueError if the text is invalid."""
     address, slash, mask = text.partition("/")
     octets = [bytes.fromhex(part.replace(":", "")) for part in ((address, mask) if slash else (address,))]
@@ -245,7 +249,7 @@ def _mac(text: str) -> MaskedValue:
     return MaskedValue(int.from_bytes(octets[0], "big") & mask_bits, mask_bits)
 
 
-def _integers(name: str, text: str, bits: int) -> MaskedValue:
+def _parse_masked_integer(name: str, text: str, bits: int) -> MaskedValue:
     """Parse a decimal or hexadecimal number with an optional mask. Raise UserError if it is invalid."""
     full = (1 << bits) - 1
     value, slash, mask = text.partition("/")

@@ -86,7 +86,7 @@ class HealthMonitor:
 
 def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observation) -> None:
     try:
-        views = tuple(_completed(view, snapshot) for view in observer.observe(snapshot))
+        views = tuple(_fill_in_defaults(view, snapshot) for view in observer.observe(snapshot))
     except (VswitchctlError, OSError) as error:
         views = _unknown_parts(observer, snapshot, str(error))
     except Exception as error:  # A defect in one observer must not hide the results of the others.
@@ -96,7 +96,7 @@ def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observa
     observation.views.set_result(views)
 
 
-def _completed(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
+def _fill_in_defaults(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
     """Fill in the host, the line of the topology file and a default cause ID in a health report."""
     stored = snapshot.intent.get(view.topology)
     host = view.host or snapshot.host

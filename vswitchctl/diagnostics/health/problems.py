@@ -6,23 +6,25 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import get_args
 
-from vswitchctl.diagnostics.health.root_causes import by_cause, root_causes
+from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.model.views.health import Health, HealthView, PartKind, worst_health
 from vswitchctl.model.views.status import PartCount, ProblemView
 
 
 def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
     """Return one problem for each root cause, and list the dependent faults as its consequences."""
-    faults_by_cause = by_cause(view for view in views if view.is_fault)
+    faults_by_cause = group_by_cause(view for view in views if view.is_fault)
     own_faults: dict[str, list[HealthView]] = defaultdict(list)
     consequences: dict[str, list[HealthView]] = defaultdict(list)
     for cause, root in root_causes(faults_by_cause).items():
         faults = faults_by_cause[cause]
         (own_faults if root == cause else consequences)[root] += faults
-    return [_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
+    return [_build_problem(cause, faults, consequences[cause]) for cause, faults in own_faults.items()]
 
 
-def _problem(cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]) -> ProblemView:
+def _build_problem(
+    cause: str, faults: Sequence[HealthView], consequences: Sequence[HealthView]
+) -> ProblemView:
     worst = worst_health(faults) or faults[0]
     # Several hosts may report the same faulty component. Keep only the first reason for each component.
     reasons: dict[tuple[str, ...], str] = {}

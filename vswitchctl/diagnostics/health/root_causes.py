@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.health import HealthView
 
 
-def by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
+def group_by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
     """Group faults by their cause."""
     faults_by_cause: dict[str, list[HealthView]] = {}
     for fault in faults:
@@ -23,13 +23,13 @@ def by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
 
 def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:
     """Return the faults in their original order, but omit those that are consequences of another cause."""
-    roots = root_causes(by_cause(faults))
+    roots = root_causes(group_by_cause(faults))
     return [fault for fault in faults if roots[fault.cause] == fault.cause]
 
 
 def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
     """Map each cause to its root cause. A cause that no other cause explains is its own root cause."""
-    explanations = _explanations(faults_by_cause)
+    explanations = _find_explanations(faults_by_cause)
     roots = {}
     for cause in faults_by_cause:
         root = cause
@@ -39,7 +39,7 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
     return roots
 
 
-def _explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
+def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
     """Map each fault cause to the underlying cause that explains it. The result has no cycles.
 
     A cause counts as explained only if all of its faults are explained. Otherwise, an unrelated fault could

@@ -11,7 +11,7 @@ from math import inf
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
-_Run = tuple[str, str, str, str, bool]
+_NicState = tuple[str, str, str, str, bool]
 
 
 def is_running(domain: Domain) -> bool:
@@ -26,7 +26,7 @@ class VmHistory(Watcher):
     """
 
     def __init__(self) -> None:
-        self._started: dict[_Run, float] = {}
+        self._started: dict[_NicState, float] = {}
         self._domains: ObservedDomains | None = None
         self._former_addresses: dict[str, tuple[str, ...]] = {}
 
@@ -48,7 +48,7 @@ class VmHistory(Watcher):
         now = time.monotonic()
         if self._domains is None:
             return inf
-        return now - self._started.get(_run(domain, nic), now)
+        return now - self._started.get(_nic_state(domain, nic), now)
 
     def former_addresses(self, mac: str) -> tuple[str, ...]:
         """Return the IP addresses that a MAC address had before its DHCP reservation last changed."""
@@ -58,7 +58,7 @@ class VmHistory(Watcher):
         # The VMs in the first reply of libvirt were already running when this daemon started.
         is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
         now = -inf if is_first_reply else time.monotonic()
-        runs = [_run(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]
+        runs = [_nic_state(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]
         self._started = {run: self._started.get(run, now) for run in runs}
         self._domains = domains
         macs = {run[1] for run in runs} if self._former_addresses else set()
@@ -70,14 +70,14 @@ class VmHistory(Watcher):
             if new is not None and new.reservations != old.reservations:
                 for line in set(old.reservations.splitlines()) - set(new.reservations.splitlines()):
                     mac, *fields = line.split(",")
-                    self._former_addresses[mac] = tuple(_addresses(fields))
+                    self._former_addresses[mac] = tuple(_parse_addresses(fields))
 
 
-def _run(domain: Domain, nic: DomainInterface) -> _Run:
+def _nic_state(domain: Domain, nic: DomainInterface) -> _NicState:
     return domain.uuid, nic.mac, nic.device, nic.source, nic.link_up
 
 
-def _addresses(fields: list[str]) -> Iterator[str]:
+def _parse_addresses(fields: list[str]) -> Iterator[str]:
     """Yield the IP addresses in a DHCP reservation, and skip its tag and host name fields."""
     for text in fields:
         with suppress(ValueError):

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from vswitchctl.compiler.vm_nic_facts import PLUGGABLE
+from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.observer import PROBE_TIMEOUT, HealthSnapshot
 from vswitchctl.diagnostics.health.topology_cache import TopologyCache, is_applied
@@ -45,13 +45,13 @@ REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 READ_TIMEOUT: Final = scaled(0.5)
 """The health check waits this many seconds when it reloads the state of VMs from libvirt."""
 
-MAX_READS: Final = 50
+MAX_VM_RELOADS: Final = 50
 """One health check reloads at most this many VMs from libvirt. Later checks reload the remaining VMs."""
 
 _Expected = ExpectedInterface | RefusedNic
 
 
-class _Domains:
+class _DomainIndex:
     """An index of libvirt's domains by UUID, and by name if the name is unique."""
 
     def __init__(self, observed: ObservedDomains) -> None:
@@ -86,9 +86,9 @@ class InterfaceObserver:
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
         self._expected = TopologyCache(expected_interfaces)
-        self._index = Latest(_Domains)
+        self._index = Latest(_DomainIndex)
         self._ports = Latest(_ports_by_owner)
-        self._unread = deque[str]()
+        self._reload_queue = deque[str]()
         self._history = VmHistory()
         last_pass = loop.snapshot().last_pass
         self._history.record(last_pass, last_pass)
@@ -111,28 +111,35 @@ class InterfaceObserver:
             if (domain := domains.get(part.domain)) is not None and domain.active
         }
         if suspect_uuids:
-            driver.refresh(self._next_reads(suspect_uuids), READ_TIMEOUT)
+            driver.refresh(self._next_reload_batch(suspect_uuids), READ_TIMEOUT)
             domains = self._index(driver.read())
             verdicts = [self._judge(part, domains, evidence) for part in parts]
         return [
-            _view(part, verdict, domains, evidence) for part, verdict in zip(parts, verdicts, strict=True)
+            _build_health_view(part, verdict, domains, evidence)
+            for part, verdict in zip(parts, verdicts, strict=True)
         ]
 
-    def _next_reads(self, uuids: set[str]) -> set[str]:
+    def _next_reload_batch(self, uuids: set[str]) -> set[str]:
         """Return the next batch of VMs to reload from libvirt, in round-robin order."""
-        self._unread = deque(dict.fromkeys(uuid for uuid in (*self._unread, *uuids) if uuid in uuids))
-        batch = list(self._unread)[:MAX_READS]
-        self._unread.rotate(-len(batch))
+        self._reload_queue = deque(
+            dict.fromkeys(uuid for uuid in (*self._reload_queue, *uuids) if uuid in uuids)
+        )
+        batch = list(self._reload_queue)[:MAX_VM_RELOADS]
+        self._reload_queue.rotate(-len(batch))
         return set(batch)
 
-    def _measure(self, parts: Sequence[_Expected], domains: _Domains, snapshot: HealthSnapshot) -> _Evidence:
+    def _measure(
+        self, parts: Sequence[_Expected], domains: _DomainIndex, snapshot: HealthSnapshot
+    ) -> _Evidence:
         evidence = _Evidence(snapshot, self._ports(snapshot.last_pass.desired))
         plugged = [
             (part, nic.device)
             for part in parts
             if isinstance(part, ExpectedInterface)
             if (domain := domains.get(part.domain)) is not None and is_running(domain)
-            if (nic := _nic(domain, part.mac)) is not None and nic.type in PLUGGABLE and nic.device
+            if (nic := _find_nic(domain, part.mac)) is not None
+            and nic.type in TAP_INTERFACE_TYPES
+            and nic.device
         ]
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
@@ -150,13 +157,13 @@ class InterfaceObserver:
             evidence.senders, evidence.is_complete = result.senders, result.is_complete
         return evidence
 
-    def _judge(self, part: _Expected, domains: _Domains, evidence: _Evidence) -> Verdict:
+    def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> Verdict:
         domain = domains.get(part.domain)
         if domain is None or domain.unread or not is_running(domain):
             return judge_absent_vm(domain, libvirt_replies=not domains.silent)
         if isinstance(part, RefusedNic):
             return judge_refused_nic(part)
-        nic = _nic(domain, part.mac)
+        nic = _find_nic(domain, part.mac)
         if nic is None:
             verdict = judge_missing_nic(part, domain)
         else:
@@ -174,11 +181,11 @@ class InterfaceObserver:
         part: ExpectedInterface,
         domain: Domain,
         nic: DomainInterface,
-        domains: _Domains,
+        domains: _DomainIndex,
         evidence: _Evidence,
     ) -> Verdict:
         """Run all checks on an interface of a running VM, and return the worst result."""
-        if nic.type not in PLUGGABLE:
+        if nic.type not in TAP_INTERFACE_TYPES:
             return Verdict(
                 Health.UNCHECKED, f"the VM has a NIC of type '{nic.type}', which bypasses the switch"
             )
@@ -190,7 +197,7 @@ class InterfaceObserver:
             self._judge_replies(part, nic, evidence),
             judge_mtu(part, nic.device, evidence.mtus.get(nic.device)),
         ]
-        return min(verdicts, key=lambda verdict: _ORDER[verdict.health])
+        return min(verdicts, key=lambda verdict: _SEVERITY_ORDER[verdict.health])
 
     def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
         if not part.interface.ip:
@@ -211,7 +218,7 @@ class InterfaceObserver:
         return verdict
 
 
-_ORDER: Final = {
+_SEVERITY_ORDER: Final = {
     health: position
     for position, health in enumerate(
         (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.INACTIVE, Health.OK)
@@ -219,7 +226,7 @@ _ORDER: Final = {
 }
 
 
-def _nic(domain: Domain, mac: str) -> DomainInterface | None:
+def _find_nic(domain: Domain, mac: str) -> DomainInterface | None:
     return next((nic for nic in domain.interfaces if nic.mac == mac), None)
 
 
@@ -255,7 +262,9 @@ def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
     return ports
 
 
-def _view(part: _Expected, verdict: Verdict, domains: _Domains, evidence: _Evidence) -> HealthView:
+def _build_health_view(
+    part: _Expected, verdict: Verdict, domains: _DomainIndex, evidence: _Evidence
+) -> HealthView:
     host, domain = evidence.snapshot.host, domains.get(part.domain)
     vm = domain.name if domain is not None else part.name.partition(":")[0]
     ports: Sequence[PortKey] = ()

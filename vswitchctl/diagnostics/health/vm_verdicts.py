@@ -141,16 +141,16 @@ def judge_addresses(
                 f"{senders[confirmed[0]]} to 'allowed'."
             ),
         )
-    working_versions = set(map(_version, confirmed))
-    missing = [address for address in addresses if _version(address) not in working_versions]
+    working_versions = set(map(_ip_version, confirmed))
+    missing = [address for address in addresses if _ip_version(address) not in working_versions]
     if not missing:
         return WORKING
-    missing.sort(key=_version)
+    missing.sort(key=_ip_version)
     # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so it is only degraded.
-    health = Health.DEGRADED if confirmed and _version(missing[0]) == 6 else Health.DOWN
-    lost_version = _version(missing[0]) if confirmed else 0
+    health = Health.DEGRADED if confirmed and _ip_version(missing[0]) == 6 else Health.DOWN
+    lost_version = _ip_version(missing[0]) if confirmed else 0
     for address in missing:
-        wrong = _wrong_address(expected, senders, _version(address))
+        wrong = _find_wrong_address(expected, senders, _ip_version(address))
         if wrong:
             if wrong in former_addresses:
                 problem = f"the VM still uses its former address {wrong} instead of {address}"
@@ -185,11 +185,11 @@ def _address_remedy(expected: ExpectedInterface, address: str) -> str:
     return f"Configure the address {address} in the VM."
 
 
-def _version(address: str) -> int:
+def _ip_version(address: str) -> int:
     return 6 if ":" in address else 4
 
 
-def _wrong_address(expected: ExpectedInterface, senders: Collection[str], version: int) -> str:
+def _find_wrong_address(expected: ExpectedInterface, senders: Collection[str], version: int) -> str:
     """Return an address that the VM uses although the topology does not allow it, or '' if there is none."""
     allowed = [ip_network(prefix, strict=False) for prefix in expected.nic_addresses]
     for address in map(ip_address, sorted(senders)):

@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import AllowedPair, Topology, Vm, split_end
 from vswitchctl.model.views.objects import AddressView, HolderKind, NatView, RouteView, SubnetView
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, strip_prefix_length
 from vswitchctl.topology.addresses.ranges import Span, SpanSet, without
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.members import effective
@@ -23,7 +23,7 @@ from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.routing import router_of
 
 
-class _Holding(NamedTuple):
+class _AddressUse(NamedTuple):
     """A used or reserved address or address range. The fields mean the same as in AddressView."""
 
     network: str
@@ -43,7 +43,7 @@ def address_views(
     """Yield the IP addresses that are in use or reserved, sorted by network and address."""
     topology = stored.topology
     holdings = sorted(
-        _holdings(stored, routes, translations),
+        _list_address_uses(stored, routes, translations),
         key=lambda holding: (holding.network, Span.of(holding.address)),
     )
     for number, holding in enumerate(holdings, 1):
@@ -66,7 +66,7 @@ def subnet_views(
     """
     topology = stored.topology
     used_spans = defaultdict[str, list[Span]](list)
-    for holding in _holdings(stored, routes, translations):
+    for holding in _list_address_uses(stored, routes, translations):
         if holding.kind != "reserved":
             used_spans[holding.network].append(Span.of(holding.address))
     named_addresses = NamedAddresses(topology)
@@ -75,7 +75,7 @@ def subnet_views(
         for pool in NetworkPools(topology, name, named_addresses).pools:
             usable = pool.usable_addresses()
             used_here = used.overlapping(Span.of(str(pool.subnet)))
-            size, unused = _count(usable), _count(without(usable, used_here))
+            size, unused = _count_addresses(usable), _count_addresses(without(usable, used_here))
             free = pool.count_free(used_here)
             yield SubnetView(
                 topology=topology.name,
@@ -95,7 +95,7 @@ def subnet_views(
             )
 
 
-def _count(spans: Iterable[Span]) -> int:
+def _count_addresses(spans: Iterable[Span]) -> int:
     return sum(span.last - span.first + 1 for span in spans)
 
 
@@ -103,70 +103,74 @@ def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
     """Yield the entries of `allowed` that name one address, such as a virtual IP."""
     for pair in allowed:
         if pair.ip and (span := Span.of(pair.ip)).first == span.last:
-            yield bare(pair.ip)
+            yield strip_prefix_length(pair.ip)
 
 
-def _holdings(
+def _list_address_uses(
     stored: Stored, routes: Iterable[RouteView], translations: Iterable[NatView]
-) -> Iterable[_Holding]:
+) -> Iterable[_AddressUse]:
     topology = stored.topology
     return dict.fromkeys(
-        chain(_of_networks(topology), _of_routers(routes, translations), _of_interfaces(stored))
+        chain(
+            _network_addresses(topology),
+            _router_addresses(routes, translations),
+            _interface_addresses(stored),
+        )
     )
 
 
-def _of_networks(topology: Topology) -> Iterator[_Holding]:
+def _network_addresses(topology: Topology) -> Iterator[_AddressUse]:
     for name, network in topology.networks.items():
         entity, router = f"networks/{name}", router_of(topology).get(name, "")
-        yield from (_Holding(name, address, "gateway", entity, router) for address in network.gateway)
+        yield from (_AddressUse(name, address, "gateway", entity, router) for address in network.gateway)
         if network.dhcp is not None and network.dhcp.gateway not in (None, *network.gateway):
-            yield _Holding(name, network.dhcp.gateway or "", "gateway", entity)
+            yield _AddressUse(name, network.dhcp.gateway or "", "gateway", entity)
         for service in service_addresses(topology, name):
-            yield _Holding(name, str(service.address), "dhcp", entity)
+            yield _AddressUse(name, str(service.address), "dhcp", entity)
         for group_name, group in network.portgroups.items():
             for address in _single_addresses(group.allowed):
-                yield _Holding(name, address, "allowed", entity, f"{name}/{group_name}")
-        yield from (_Holding(name, addresses, "reserved", entity) for addresses in network.reserved)
+                yield _AddressUse(name, address, "allowed", entity, f"{name}/{group_name}")
+        yield from (_AddressUse(name, addresses, "reserved", entity) for addresses in network.reserved)
 
 
-def _of_routers(routes: Iterable[RouteView], translations: Iterable[NatView]) -> Iterable[_Holding]:
+def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatView]) -> Iterable[_AddressUse]:
     """Return the next hops and the NAT addresses. An address that a router uses twice is listed once."""
     next_hops = (
-        _Holding(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
+        _AddressUse(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
         for route in routes
         if route.via and route.network
     )
     translated = (
-        _Holding(entry.outside, entry.address, "nat", entry.entity, entry.router, source=entry.source)
+        _AddressUse(entry.outside, entry.address, "nat", entry.entity, entry.router, source=entry.source)
         for entry in translations
         if entry.outside and entry.address
     )
-    holdings: dict[_Holding, _Holding] = {}
+    holdings: dict[_AddressUse, _AddressUse] = {}
     for holding in chain(next_hops, translated):
         holdings.setdefault(holding._replace(source=None), holding)
     return holdings.values()
 
 
-def _of_interfaces(stored: Stored) -> Iterator[_Holding]:
+def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
     topology, hosts = stored.topology, node_hosts(stored)
     assigned = set[tuple[str, str]]()
     for end, interface in topology.endpoints().items():
         node, network, entity = split_end(end)[0], interface.network, f"interfaces/{end}"
         kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
         mac, host = topology.endpoint_mac(end), hosts.get(node, "")
-        addresses = [bare(text) for text in interface.ip]
+        addresses = [strip_prefix_length(text) for text in interface.ip]
         # DHCP gives a client only one IPv4 address.
         further_ipv4 = [address for address in addresses if ":" not in address][1:]
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
             assigned.add((network, address))
-            yield _Holding(network, address, kind, entity, end, mac, host, is_offered)
+            yield _AddressUse(network, address, kind, entity, end, mac, host, is_offered)
         for address in _single_addresses(interface.allowed):
-            yield _Holding(network, address, "allowed", entity, end, host=host)
+            yield _AddressUse(network, address, "allowed", entity, end, host=host)
     # A NIC can be rejected after its addresses were allocated. The NIC then has no interface in the topology,
     # but still occupies the addresses.
     for member in effective(stored.members):
-        for address in map(bare, member.ip.split()):
+        for address in map(strip_prefix_length, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:
                 entity, holder = f"networks/{member.network}", f"{member.name}:{member.mac}"
-                yield _Holding(member.network, address, "vm", entity, holder, member.mac, member.host)
+                yield _AddressUse(member.network, address, "vm", entity, holder, member.mac, member.host)

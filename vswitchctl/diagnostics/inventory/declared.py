@@ -14,7 +14,12 @@ from vswitchctl.diagnostics.inventory.endpoints import (
     interface_views,
     node_views,
 )
-from vswitchctl.diagnostics.inventory.host_parts import RemoteStates, ask_parts, merged_state, own_parts
+from vswitchctl.diagnostics.inventory.host_parts import (
+    RemoteStates,
+    list_local_parts,
+    merged_state,
+    request_remote_states,
+)
 from vswitchctl.diagnostics.inventory.nouns import (
     StatusOf,
     generation_views,
@@ -60,7 +65,7 @@ class DeclaredService:
     def topologies(self, *, everywhere: bool = False) -> tuple[TopologyView, ...]:
         """Return all stored topologies. If `everywhere` is set, their status covers all hosts."""
         intent = self._each()
-        return self._views(intent, self._elsewhere(intent) if everywhere else None)
+        return self._views(intent, self._request_remote_states(intent) if everywhere else None)
 
     def topology(self, name: str, *, everywhere: bool = False) -> TopologyDetail:
         """Return a stored topology with its document and the sync status of each object.
@@ -68,15 +73,15 @@ class DeclaredService:
         The status covers only this host unless `everywhere` is set. Raise NotFound if the topology does not
         exist.
         """
-        return self._details([self.stored(name)], everywhere)[0]
+        return self._build_details([self.stored(name)], everywhere)[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
         """Return the details of all topologies, sending at most one request to each other host."""
-        return self._details(self._each(), everywhere)
+        return self._build_details(self._each(), everywhere)
 
-    def _details(self, intent: Sequence[Stored], everywhere: bool) -> tuple[TopologyDetail, ...]:
+    def _build_details(self, intent: Sequence[Stored], everywhere: bool) -> tuple[TopologyDetail, ...]:
         host = self._loop.host
-        remote_states = self._elsewhere(intent) if everywhere else None
+        remote_states = self._request_remote_states(intent) if everywhere else None
         states = self._statuses(intent, remote_states)
         details = []
         for stored, view in zip(intent, self._views(intent, remote_states), strict=True):
@@ -92,7 +97,7 @@ class DeclaredService:
 
     def parts(self) -> tuple[PartView, ...]:
         """Return the sync status of each topology on this host."""
-        return tuple(own_parts(self._each(), self._loop.host, self._loop.snapshot().last_pass))
+        return tuple(list_local_parts(self._each(), self._loop.host, self._loop.snapshot().last_pass))
 
     def document(self, topology: str) -> Topology:
         """Return a stored topology without its status. Raise NotFound if it does not exist."""
@@ -149,7 +154,7 @@ class DeclaredService:
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         """Return all tenants. If `everywhere` is set, their status covers all hosts."""
         intent = self._each()
-        states = self._statuses(intent, self._elsewhere(intent) if everywhere else None)
+        states = self._statuses(intent, self._request_remote_states(intent) if everywhere else None)
         owned = self._owned(*[stored.topology for stored in intent])
         return tuple(
             view
@@ -169,7 +174,7 @@ class DeclaredService:
         If `everywhere` is set, the status covers all hosts.
         """
         intent = self._each()
-        worst = self._statuses(intent, self._elsewhere(intent) if everywhere else None).worst
+        worst = self._statuses(intent, self._request_remote_states(intent) if everywhere else None).worst
         return tuple(view for stored in intent for view in build_views(stored, worst))
 
     def networks(self, *, everywhere: bool = False) -> tuple[NetworkView, ...]:
@@ -178,23 +183,23 @@ class DeclaredService:
 
     def nodes(self, *, everywhere: bool = False) -> tuple[NodeView, ...]:
         """Return the nodes of all hosts if `everywhere` is set, and otherwise the nodes of this host."""
-        return self._placed(node_views, everywhere)
+        return self._list_by_host(node_views, everywhere)
 
     def interfaces(self, *, everywhere: bool = False) -> tuple[InterfaceView, ...]:
         """Return this host's interfaces. If `everywhere` is set, return the interfaces of all hosts."""
-        return self._placed(interface_views, everywhere)
+        return self._list_by_host(interface_views, everywhere)
 
-    def _placed(
+    def _list_by_host(
         self, build_views: Callable[[Stored, StatusOf], Iterable[Placed]], everywhere: bool
     ) -> tuple[Placed, ...]:
         views = self.list_with_status(build_views, everywhere=everywhere)
         return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
 
-    def _elsewhere(self, intent: Collection[Stored]) -> RemoteStates | None:
+    def _request_remote_states(self, intent: Collection[Stored]) -> RemoteStates | None:
         """Request the topologies' sync status from the other hosts. Return None without peers."""
         if self._part_peers is None:
             return None
-        return ask_parts(intent, self._loop.host, self._declared.hosts, self._part_peers)
+        return request_remote_states(intent, self._loop.host, self._declared.hosts, self._part_peers)
 
     def _statuses(self, intent: Collection[Stored], elsewhere: RemoteStates | None) -> Statuses:
         last_pass = self._loop.snapshot().last_pass

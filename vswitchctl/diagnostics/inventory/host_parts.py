@@ -10,10 +10,16 @@ from pydantic import ValidationError
 
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.diagnostics.inventory.views import WHOLE, State, Statuses, topology_view, worst_state
+from vswitchctl.diagnostics.inventory.views import (
+    TOPOLOGY_WIDE_STATUSES,
+    State,
+    Statuses,
+    topology_view,
+    worst_state,
+)
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import Unreachable, VswitchctlError
-from vswitchctl.model.state.hosts import Question, StoredHost
+from vswitchctl.model.state.hosts import PeerRequest, StoredHost
 from vswitchctl.model.state.intent import Stored, entities_at
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.common import Status
@@ -22,14 +28,14 @@ from vswitchctl.plurals import counted
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
-ANSWER_TIMEOUT = scaled(5.0)
+REPLY_TIMEOUT = scaled(5.0)
 """Another daemon has this many seconds to reply to a request that does not involve reading its switch."""
 
 MAX_REASONS = 5
 """The status of a topology lists the reasons of at most this many hosts."""
 
 
-def own_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartView]:
+def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartView]:
     """Yield the sync status of each topology on this host, as of the last reconcile pass."""
     states = Statuses(last)
     for stored in intent:
@@ -38,7 +44,7 @@ def own_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartV
         name, view = stored.topology.name, topology_view(stored, last)
         outcome = last.outcomes.get(name)
         owners: set[Owner] = set()
-        if outcome is not None and view.status not in WHOLE:
+        if outcome is not None and view.status not in TOPOLOGY_WIDE_STATUSES:
             owners = {*outcome.failures, *outcome.pending, *outcome.remarks}
         entities = []
         for owner in sorted(owners):
@@ -62,7 +68,7 @@ class RemoteStates:
     entities: Mapping[Owner, State] = field(default_factory=dict)
 
 
-def ask_parts(
+def request_remote_states(
     intent: Collection[Stored], host: str, known: Callable[[], Mapping[str, StoredHost]], peers: Peers
 ) -> RemoteStates:
     """Request the sync status of the given topologies from every other host that they use."""
@@ -72,14 +78,14 @@ def ask_parts(
     connected = peer_hosts & known().keys()
     names = {stored.topology.name for stored in intent}
     query = (("topology", names.pop()),) if len(names) == 1 else ()
-    replies = peers.ask_all(Question(f"{API}/topologies:parts", query, seconds=ANSWER_TIMEOUT), connected)
-    parts = {peer: _parts(peer, replies[peer]) for peer in sorted(connected)}
+    replies = peers.ask_all(PeerRequest(f"{API}/topologies:parts", query, seconds=REPLY_TIMEOUT), connected)
+    parts = {peer: _parse_reply(peer, replies[peer]) for peer in sorted(connected)}
     topologies: dict[str, dict[str, State]] = {}
     entities: dict[Owner, State] = {}
     for stored in intent:
         name = stored.topology.name
         for peer in sorted(stored.hosts - {host}):
-            state, entity_states = _state(stored, peer, parts.get(peer))
+            state, entity_states = _state_on_host(stored, peer, parts.get(peer))
             topologies.setdefault(name, {})[peer] = state
             for entity, entity_state in entity_states:
                 owner = Owner(name, entity)
@@ -89,7 +95,7 @@ def ask_parts(
     return RemoteStates(topologies, entities)
 
 
-def _parts(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
+def _parse_reply(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
     """Parse a host's reply into the status of each topology, or return an error message.
 
     The message omits the host's address, because tenants can read the message.
@@ -106,7 +112,7 @@ def _parts(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | str:
     return {view.topology: view for view in views}
 
 
-def _state(
+def _state_on_host(
     stored: Stored, host: str, parts: Mapping[str, PartView] | str | None
 ) -> tuple[State, Iterable[tuple[str, State]]]:
     """Return a topology's status on one host, and the status of each object that is not in sync.
@@ -122,7 +128,7 @@ def _state(
         state_of_part = Status.STALE, parts
     else:
         part = parts.get(stored.topology.name)
-        if part is not None and part.status not in WHOLE:
+        if part is not None and part.status not in TOPOLOGY_WIDE_STATUSES:
             if part.status is not Status.IN_SYNC or part.generation >= stored.generation:
                 state = part.status, f"{host}: {part.reason}" if part.reason else ""
                 return state, (

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cached_property
 
-from vswitchctl.diagnostics.flows.dump import FlowReads
+from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.drivers.openflow.observed import FlowDump
@@ -24,7 +24,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS, L2_LEARNED, REFUSED_MACS
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.graph.paths import Wires, wires
+from vswitchctl.topology.graph.paths import LinkIndex, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
 """The switch records learned MAC addresses, refused MAC addresses and BPDUs in these OpenFlow tables.
@@ -58,17 +58,17 @@ class Macs:
                 find(text)
         topologies = names.intent.values() if query.topology is None else (names.topology(query.topology),)
         self._stored = tuple(topologies)
-        self._linux = {
+        self._linux_bridges = {
             name: stored
             for stored in self._stored
             for name, node in stored.topology.nodes.items()
             if isinstance(node, LinuxBridge)
         }
-        if query.bridge is not None and query.bridge not in self._linux:
+        if query.bridge is not None and query.bridge not in self._linux_bridges:
             names.bridge(query.bridge)
 
     @cached_property
-    def _at(self) -> Mapping[tuple[str, str], int]:
+    def _ofports_by_endpoint(self) -> Mapping[tuple[str, str], int]:
         return {(bridge, end): number for (bridge, number), end in self._names.behind.items()}
 
     @cached_property
@@ -100,18 +100,18 @@ class Macs:
             for end, interface in stored.topology.endpoints().items():
                 if split_end(end)[0] not in local_nodes:
                     continue
-                view = self._endpoint(stored, links, end, interface, leases)
-                if self._wanted(view):
+                view = self._endpoint_view(stored, links, end, interface, leases)
+                if self._matches_query(view):
                     yield view
             if local_nodes:
-                yield from filter(self._wanted, _gateways(stored))
+                yield from filter(self._matches_query, _gateway_views(stored))
 
-    def _endpoint(
-        self, stored: Stored, links: Wires, end: str, interface: Interface, leases: Leases
+    def _endpoint_view(
+        self, stored: Stored, links: LinkIndex, end: str, interface: Interface, leases: Leases
     ) -> MacView:
         topology = stored.topology
         bridge = links.attached.get(interface.network, {}).get(end, "")
-        number = self._at.get((bridge, end))
+        number = self._ofports_by_endpoint.get((bridge, end))
         return MacView(
             topology=topology.name, tenant=topology.networks[interface.network].tenant,
             network=interface.network, mac=topology.endpoint_mac(end), kind="declared", bridge=bridge,
@@ -127,11 +127,11 @@ class Macs:
             return
         tags = {tag: network for network, tag in stored.tags.items()}
         for flow in flows:
-            view = self._learned(stored, tags, bridge, flow)
-            if view is not None and self._wanted(view) and self._query.kind in (None, view.kind):
+            view = self._decode_flow(stored, tags, bridge, flow)
+            if view is not None and self._matches_query(view) and self._query.kind in (None, view.kind):
                 yield view
 
-    def _learned(
+    def _decode_flow(
         self, stored: Stored, tags: Mapping[int, str], bridge: str, flow: CountedFlow
     ) -> MacView | None:
         """Decode a flow into a MAC table entry. Return None if the flow records no MAC address."""
@@ -142,7 +142,7 @@ class Macs:
         port = _PORT.search(decoded.actions_text)
         refused = table_id(flow.key) == REFUSED_MACS.id
         mac = match.get("dl_src" if refused else "dl_dst", "")
-        network = tags.get(_number(match.get(NETWORK.field.name, "")))
+        network = tags.get(_parse_match_value(match.get(NETWORK.field.name, "")))
         if port is None or network is None or not _MAC.fullmatch(mac):
             return None
         ofport = int(port[1], 16)
@@ -161,22 +161,22 @@ class Macs:
             source=stored.sources.get(entity),
         )  # fmt: skip
 
-    def _wanted(self, view: MacView) -> bool:
+    def _matches_query(self, view: MacView) -> bool:
         query = self._query
         return (
-            _named(query.tenant, view.topology, view.tenant)
-            and _named(query.network, view.topology, view.network)
+            _matches_name(query.tenant, view.topology, view.tenant)
+            and _matches_name(query.network, view.topology, view.network)
             and query.bridge in (None, view.bridge)
             and (query.mac is None or query.mac.lower() == view.mac)
         )
 
 
-def _named(text: str | None, topology: str, name: str) -> bool:
+def _matches_name(text: str | None, topology: str, name: str) -> bool:
     """Check whether a filter of the form NAME or TOPOLOGY/NAME matches. None matches every name."""
     return text is None or text in (name, f"{topology}/{name}")
 
 
-def _number(text: str) -> int:
+def _parse_match_value(text: str) -> int:
     """Parse a match value such as '0x2/0xffff' or '2'. Return -1 if the text is not a number."""
     value = text.partition("/")[0]
     try:
@@ -195,7 +195,7 @@ def _addresses(stored: Stored, end: str, interface: Interface, leases: Leases) -
     return () if lease is None else tuple(text.partition("/")[0] for text in lease.texts)
 
 
-def _gateways(stored: Stored) -> Iterator[MacView]:
+def _gateway_views(stored: Stored) -> Iterator[MacView]:
     topology = stored.topology
     routed = {network for router in topology.routers.values() for network in router.networks}
     for name, network in topology.networks.items():
@@ -231,7 +231,7 @@ class MacTableService:
     def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
         self._flows = flows
         self._loop = loop
-        self.learned_flows = FlowReads(self._read_learned, flows.moment)
+        self.learned_flows = SharedFlowReader(self._read_learned, flows.moment)
 
     def macs(self, query: MacQuery) -> tuple[MacView, ...]:
         """Return the MAC table (FDB) entries that match a query.
@@ -239,19 +239,19 @@ class MacTableService:
         Raise NotFound or UserError for an invalid query, and Unreachable if a switch does not reply.
         """
         names = self._flows.names()
-        return mac_views(names, query, self.learned_flows, lambda: self._leases(names))
+        return mac_views(names, query, self.learned_flows, lambda: self._read_leases(names))
 
     def _read_learned(self, bridge: str) -> FlowDump:
         return self._loop.at(bridge).openflow.dump_tables(bridge, TABLES)
 
-    def _leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
+    def _read_leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
         """Return the IP addresses that libvirt knows for each NIC, by domain name and by UUID.
 
         libvirt is queried only if a VM interface has no IP address in its topology.
         """
         domains = self._loop.domains
         if domains is None or not any(
-            _has_unaddressed(stored.topology.nodes) for stored in names.intent.values()
+            _has_vm_without_address(stored.topology.nodes) for stored in names.intent.values()
         ):
             return {}
         leases = dict(domains.addresses())
@@ -264,7 +264,7 @@ class MacTableService:
         return leases | by_name
 
 
-def _has_unaddressed(nodes: Mapping[str, object]) -> bool:
+def _has_vm_without_address(nodes: Mapping[str, object]) -> bool:
     return any(
         isinstance(node, Vm) and any(not interface.ip for interface in node.interfaces.values())
         for node in nodes.values()

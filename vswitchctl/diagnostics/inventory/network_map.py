@@ -28,8 +28,8 @@ def network_map(details: Iterable[TopologyDetail], host: str) -> NetworkMap:
     links: list[MapLink] = []
     for detail in details:
         states = {status.entity: status for status in detail.entities}
-        nodes += _nodes(detail, states, host)
-        links += _links(detail, states)
+        nodes += _build_nodes(detail, states, host)
+        links += _build_links(detail, states)
         topology = detail.document
         undeclared_lans = _undeclared_lans(topology)
         nodes += (
@@ -40,7 +40,7 @@ def network_map(details: Iterable[TopologyDetail], host: str) -> NetworkMap:
     return NetworkMap(host=host, nodes=tuple(nodes), links=tuple(links))
 
 
-def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str) -> Iterator[MapNode]:
+def _build_nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str) -> Iterator[MapNode]:
     topology = detail.document
     places, routers = placement(topology), router_of(topology)
     for name, node in topology.nodes.items():
@@ -49,7 +49,7 @@ def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str
         if isinstance(node, LinuxBridge | Uplink) and node.network:
             networks = {node.network: None}
         ends = tuple(f"{name}:{interface}" for interface in interfaces)
-        status, reason = _worst(states, (f"nodes/{name}", *(f"interfaces/{end}" for end in ends)))
+        status, reason = _worst_status(states, (f"nodes/{name}", *(f"interfaces/{end}" for end in ends)))
         entity = states.get(f"nodes/{name}")
         yield MapNode(
             topology=topology.name,
@@ -72,10 +72,10 @@ def _nodes(detail: TopologyDetail, states: Mapping[str, EntityStatus], host: str
         )
 
 
-def _links(detail: TopologyDetail, states: Mapping[str, EntityStatus]) -> Iterator[MapLink]:
+def _build_links(detail: TopologyDetail, states: Mapping[str, EntityStatus]) -> Iterator[MapLink]:
     for link in detail.document.links:
         name = link_name(link)
-        status, reason = _worst(states, (f"links/{name}",))
+        status, reason = _worst_status(states, (f"links/{name}",))
         a, b = (split_end(end)[0] for end in link.ends)
         yield MapLink(topology=detail.document.name, name=name, a=a, b=b, status=status, reason=reason)
 
@@ -125,12 +125,12 @@ def _lan_links(
     """Return a link from each uplink to its LAN. The link has the sync status of the uplink."""
     for lan, uplinks in uplinks_by_lan.items():
         for uplink in uplinks:
-            status, reason = _worst(states, (f"nodes/{uplink}",))
+            status, reason = _worst_status(states, (f"nodes/{uplink}",))
             name = "--".join(sorted((uplink, lan)))
             yield MapLink(topology=topology.name, name=name, a=uplink, b=lan, status=status, reason=reason)
 
 
-def _worst(states: Mapping[str, EntityStatus], entities: Iterable[str]) -> tuple[Status, str]:
+def _worst_status(states: Mapping[str, EntityStatus], entities: Iterable[str]) -> tuple[Status, str]:
     """Return the worst sync status among the given objects, with its reason.
 
     Objects for which no host has reported a status are ignored.

@@ -9,7 +9,7 @@ import vswitchctl
 from vswitchctl.cluster.liveness import is_daemon_running
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
-from vswitchctl.diagnostics.inventory.host_parts import ANSWER_TIMEOUT
+from vswitchctl.diagnostics.inventory.host_parts import REPLY_TIMEOUT
 from vswitchctl.diagnostics.inventory.views import Statuses
 from vswitchctl.errors import Conflict, RetryableError
 from vswitchctl.intent.full_replica import Database
@@ -107,7 +107,7 @@ class ObservedService(DeclaredService):
 
     def _answers(self, host: str) -> bool:
         """Check whether a host's daemon replies. Raise NotFound if the host is unknown."""
-        return self._part_peers is not None and is_daemon_running(self._part_peers, host, ANSWER_TIMEOUT)
+        return self._part_peers is not None and is_daemon_running(self._part_peers, host, REPLY_TIMEOUT)
 
     def bridges(self) -> tuple[BridgeView, ...]:
         """Return the Open vSwitch bridges and Linux bridges that the topologies have on this host."""

@@ -165,7 +165,7 @@ def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[Protection
         nic = nics.get((vm.domain, mac)) if isinstance(vm, Vm) else None
         if nic is None or not (isinstance(target, Bridge) or bridge in own_bridges):
             continue
-        exposure = _first_place(nic, own_bridges, own_networks)
+        exposure = _describe_initial_attachment(nic, own_bridges, own_networks)
         if exposure:
             yield ProtectionView(
                 topology=local.name,
@@ -185,7 +185,7 @@ def _is_own_linux_bridge(node: object) -> bool:
     return isinstance(node, LinuxBridge) and not node.external
 
 
-def _first_place(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
+def _describe_initial_attachment(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
     """Describe where libvirt first puts a NIC's TAP device. Return '' if the device is protected there."""
     if nic.type == "ethernet":
         return "libvirt leaves the TAP device in the host's network namespace"

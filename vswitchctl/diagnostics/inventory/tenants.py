@@ -17,7 +17,7 @@ from vswitchctl.model.views.inventory import TenantView
 
 
 @dataclass
-class Owned:
+class TenantObjects:
     """The networks, endpoints and links that belong to one tenant in a topology."""
 
     networks: list[str] = field(default_factory=list)
@@ -30,9 +30,9 @@ class Owned:
         return (f"{kind}/{name}" for kind, names in kinds for name in names)
 
 
-def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, Owned]]:
+def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, TenantObjects]]:
     """Return the objects that each tenant owns, by topology name and tenant name."""
-    return {topology.name: _owned(topology) for topology in topologies}
+    return {topology.name: _group_by_tenant(topology) for topology in topologies}
 
 
 def layouts(*topologies: Topology) -> Iterator[object]:
@@ -50,9 +50,9 @@ def layouts(*topologies: Topology) -> Iterator[object]:
         )
 
 
-def _owned(topology: Topology) -> dict[str, Owned]:
+def _group_by_tenant(topology: Topology) -> dict[str, TenantObjects]:
     """Group the networks, endpoints and links of a topology by tenant."""
-    owned = {tenant: Owned() for tenant in topology.tenants}
+    owned = {tenant: TenantObjects() for tenant in topology.tenants}
     by_network = {name: owned[network.tenant] for name, network in topology.networks.items()}
     for name, objects in by_network.items():
         objects.networks.append(name)
@@ -70,7 +70,7 @@ def _owned(topology: Topology) -> dict[str, Owned]:
     return owned
 
 
-def tenant_views(topology: str, owned: Mapping[str, Owned], states: Statuses) -> Iterator[TenantView]:
+def tenant_views(topology: str, owned: Mapping[str, TenantObjects], states: Statuses) -> Iterator[TenantView]:
     """Yield the API view of every tenant in a topology."""
     uncertain = states.uncertain(topology)
     for tenant, objects in owned.items():

@@ -34,7 +34,7 @@ WORST_FIRST = (
 )  # fmt: skip
 
 
-WHOLE = frozenset({Status.STALE, Status.APPLYING})
+TOPOLOGY_WIDE_STATUSES = frozenset({Status.STALE, Status.APPLYING})
 """These statuses apply to a whole topology on a host, and give no information about individual objects."""
 
 
@@ -58,17 +58,19 @@ class Statuses:
         for each topology that also uses other hosts.
         """
         self._last = last
-        self._elsewhere = elsewhere or {}
-        self._here = here or {}
+        self._remote_states = elsewhere or {}
+        self._local_entities = here or {}
 
     def of(self, owner: Owner) -> State:
-        own_state = self._own(owner)
-        if own_state[0] in WHOLE and owner.entity not in self._here.get(owner.topology, (owner.entity,)):
+        own_state = self._local_state(owner)
+        if own_state[0] in TOPOLOGY_WIDE_STATUSES and owner.entity not in self._local_entities.get(
+            owner.topology, (owner.entity,)
+        ):
             own_state = Status.IN_SYNC, ""
-        remote_state = self._elsewhere.get(owner)
+        remote_state = self._remote_states.get(owner)
         return own_state if remote_state is None else worst_state((own_state, remote_state))
 
-    def _own(self, owner: Owner) -> State:
+    def _local_state(self, owner: Owner) -> State:
         outcome = self._last.outcomes.get(owner.topology)
         fault = None if outcome is None else outcome.failures.get(whole_topology(owner.topology))
         if self._last.stale or fault:
@@ -99,7 +101,7 @@ class Statuses:
         outcome = self._last.outcomes.get(topology)
         if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
-        owners = chain(outcome.failures, outcome.pending, outcome.remarks, self._elsewhere)
+        owners = chain(outcome.failures, outcome.pending, outcome.remarks, self._remote_states)
         return {owner.entity for owner in owners if owner.topology == topology}
 
     def worst(self, owners: Iterable[Owner]) -> State:

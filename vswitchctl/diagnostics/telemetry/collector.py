@@ -63,15 +63,15 @@ class Collector:
         last_pass = self._loop.snapshot().last_pass
         health = self._health(())
         counts = {} if is_switch_stopped(health) else self._counters.counts()
-        yield _family(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
+        yield _build_metric(metric_families.BUILD_INFO, [((__version__, platform.python_version()), 1.0)])
         yield from self._topologies(last_pass)
-        yield _family(metric_families.HEALTH, _health_rows(health))
+        yield _build_metric(metric_families.HEALTH, _health_rows(health))
         yield from self._bridges(last_pass, counts)
         for hooks in load_hooks(MetricsHooks).values():
-            yield from (_family(gauge.family, gauge.read(last_pass, health)) for gauge in hooks.gauges)
+            yield from (_build_metric(gauge.family, gauge.read(last_pass, health)) for gauge in hooks.gauges)
         yield from self._counted(counts)
         yield from self._daemon()
-        yield from self._events()
+        yield from self._event_metrics()
         yield from self._instruments.collect()
 
     def _topologies(self, last: Pass) -> Iterator[Metric]:
@@ -80,7 +80,7 @@ class Collector:
             for name, outcome in sorted(last.outcomes.items())
             if not outcome.gone
         ]
-        yield _family(metric_families.TOPOLOGY_IN_SYNC, rows)
+        yield _build_metric(metric_families.TOPOLOGY_IN_SYNC, rows)
 
     def _bridges(self, last: Pass, counts: Counts) -> Iterator[Metric]:
         owners = {name: spec.owner.topology for name, spec in sorted(last.desired.ovs.bridges.items())}
@@ -90,14 +90,14 @@ class Collector:
             if name in owners
             for table, count in sorted(bridge_counts.flows.items())
         ]
-        yield _family(metric_families.BRIDGE_FLOWS, flows)
+        yield _build_metric(metric_families.BRIDGE_FLOWS, flows)
         up = [((topology, name), float(name in counts)) for name, topology in owners.items()]
-        yield _family(metric_families.BRIDGE_UP, up)
+        yield _build_metric(metric_families.BRIDGE_UP, up)
         sessions = [
             ((topology, name), float(self._loop.at(name).openflow.connected(name)))
             for name, topology in owners.items()
         ]
-        yield _family(metric_families.SESSION_UP, sessions)
+        yield _build_metric(metric_families.SESSION_UP, sessions)
 
     def _counted(self, counts: Counts) -> Iterator[Metric]:
         names = self._counters.names() if counts else None
@@ -111,31 +111,31 @@ class Collector:
                 )
                 for port in ports
             ]
-            yield _family(family, rows)
+            yield _build_metric(family, rows)
         yield from self._sums.collect(names, tenants, counts)
 
     def _daemon(self) -> Iterator[Metric]:
         queue_length, dropped = self._loop.openflow.waiting_packets()
-        yield _single(metric_families.HANGING, float(bool(self._loop.hangs())))
-        yield _single(metric_families.SWITCH_READS, self._counters.reads)
-        yield _single(metric_families.DIRTY_BRIDGES, self._loop.snapshot().dirty_bridges)
-        yield _single(metric_families.OPERATIONS, self._operations())
-        yield _single(metric_families.PACKET_QUEUE, queue_length)
-        yield _single(metric_families.PACKETS_PUSHED_OUT, dropped)
+        yield _build_unlabelled_metric(metric_families.HANGING, float(bool(self._loop.hangs())))
+        yield _build_unlabelled_metric(metric_families.SWITCH_READS, self._counters.reads)
+        yield _build_unlabelled_metric(metric_families.DIRTY_BRIDGES, self._loop.snapshot().dirty_bridges)
+        yield _build_unlabelled_metric(metric_families.OPERATIONS, self._operations())
+        yield _build_unlabelled_metric(metric_families.PACKET_QUEUE, queue_length)
+        yield _build_unlabelled_metric(metric_families.PACKETS_PUSHED_OUT, dropped)
         up = [
             (("intent",), float(self._store.connected)),
             (("open_vswitch",), float(self._loop.ovs.connected)),
         ]
-        yield _family(metric_families.DATABASE_UP, up)
+        yield _build_metric(metric_families.DATABASE_UP, up)
 
-    def _events(self) -> Iterator[Metric]:
+    def _event_metrics(self) -> Iterator[Metric]:
         counts = self._journal.counts()
-        yield _single(metric_families.DRIFT_FOUND, counts.get(EventKind.DRIFT_FOUND, 0))
-        yield _single(metric_families.DRIFT_HEALED, counts.get(EventKind.DRIFT_HEALED, 0))
+        yield _build_unlabelled_metric(metric_families.DRIFT_FOUND, counts.get(EventKind.DRIFT_FOUND, 0))
+        yield _build_unlabelled_metric(metric_families.DRIFT_HEALED, counts.get(EventKind.DRIFT_HEALED, 0))
         kinds = [kind for kind in EventKind if kind is not EventKind.EVENTS_LOST]
-        yield _family(metric_families.EVENTS, [((kind.value,), counts.get(kind, 0)) for kind in kinds])
-        yield _single(metric_families.EVENTS_LOST, self._journal.lost)
-        yield _single(metric_families.FOLLOWERS, self._journal.followers)
+        yield _build_metric(metric_families.EVENTS, [((kind.value,), counts.get(kind, 0)) for kind in kinds])
+        yield _build_unlabelled_metric(metric_families.EVENTS_LOST, self._journal.lost)
+        yield _build_unlabelled_metric(metric_families.FOLLOWERS, self._journal.followers)
 
 
 def _health_rows(views: Iterable[HealthView]) -> list[Row]:
@@ -148,11 +148,11 @@ def _health_rows(views: Iterable[HealthView]) -> list[Row]:
     return sorted(values.items())
 
 
-def _single(family: Family, value: float) -> Metric:
-    return _family(family, [((), value)])
+def _build_unlabelled_metric(family: Family, value: float) -> Metric:
+    return _build_metric(family, [((), value)])
 
 
-def _family(family: Family, rows: Iterable[Row]) -> Metric:
+def _build_metric(family: Family, rows: Iterable[Row]) -> Metric:
     kind = CounterMetricFamily if family.kind == "counter" else GaugeMetricFamily
     metric = kind(family.base, family.help, labels=family.labels)
     for labels, value in rows:

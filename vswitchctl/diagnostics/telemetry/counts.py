@@ -22,7 +22,7 @@ Counts = Mapping[str, BridgeCounts]
 
 
 @dataclass(frozen=True, slots=True)
-class PortCounted:
+class PortTraffic:
     """The traffic counters of one bridge port.
 
     `summed` is true if the counters contribute to the tenant's total. It is false for a VLAN interface,
@@ -38,7 +38,7 @@ class PortCounted:
 
 
 @dataclass(frozen=True, slots=True)
-class RuleCounted:
+class RuleTraffic:
     """The traffic counters of one ACL rule.
 
     `tenant` is the only tenant that uses the ACL. The field is empty if no tenant or several tenants use the
@@ -66,9 +66,12 @@ def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
     """
     return {
         bridge: BridgeCounts(
-            {n: _port(earlier[bridge].ports.get(n), counts) for n, counts in current.ports.items()},
+            {n: _port_increase(earlier[bridge].ports.get(n), counts) for n, counts in current.ports.items()},
             current.flows,
-            {c: _rule(earlier[bridge].rules.get(c, (0, 0)), counts) for c, counts in current.rules.items()},
+            {
+                c: _rule_increase(earlier[bridge].rules.get(c, (0, 0)), counts)
+                for c, counts in current.rules.items()
+            },
             current.moment - earlier[bridge].moment,
         )
         for bridge, current in after.items()
@@ -76,13 +79,13 @@ def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
     }
 
 
-def _port(earlier: PortCounts | None, current: PortCounts) -> PortCounts:
+def _port_increase(earlier: PortCounts | None, current: PortCounts) -> PortCounts:
     if earlier is None or any(new < old for old, new in zip(earlier, current, strict=True)):
         return current
     return PortCounts(*map(sub, current, earlier))
 
 
-def _rule(earlier: tuple[int, int], current: tuple[int, int]) -> tuple[int, int]:
+def _rule_increase(earlier: tuple[int, int], current: tuple[int, int]) -> tuple[int, int]:
     return (
         current
         if current[0] < earlier[0] or current[1] < earlier[1]
@@ -126,7 +129,7 @@ def _networks(topology: Topology) -> Iterator[tuple[str, str]]:
             yield name, node.network
 
 
-def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[PortCounted]:
+def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[PortTraffic]:
     """Yield the counters of each managed port, sorted by bridge and port name."""
     for key, spec in sorted(names.ports.items()):
         number = names.ofports.get(key)
@@ -138,10 +141,10 @@ def by_port(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Port
             tenant = tenants.ends.get((spec.owner.topology, end), "")
             is_vlan = spec.type == "patch" and end in names.vlans
             summed = not is_vlan or (spec.owner.topology, carrier_of(end)) not in tenants.ends
-            yield PortCounted(key.bridge, key.name, spec.owner, tenant, port_counts, summed)
+            yield PortTraffic(key.bridge, key.name, spec.owner, tenant, port_counts, summed)
 
 
-def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleCounted]:
+def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleTraffic]:
     """Yield the counters of every ACL rule, summed over all bridges."""
     sums: dict[int, tuple[int, int]] = {}
     for bridge_counts in counts.values():
@@ -152,10 +155,10 @@ def by_rule(intent: Intent, tenants: Tenants, counts: Counts) -> Iterator[RuleCo
         for acl, number, rule, mark in rules_of(stored.topology, stored.places):
             tenant = tenants.acls.get((name, acl), "")
             packets, octets = sums.get(mark, (0, 0))
-            yield RuleCounted(name, acl, number, rule.direction, rule.action, tenant, packets, octets)
+            yield RuleTraffic(name, acl, number, rule.direction, rule.action, tenant, packets, octets)
 
 
-def added(first: PortCounts, others: PortCounts) -> PortCounts:
+def add_port_counts(first: PortCounts, others: PortCounts) -> PortCounts:
     return PortCounts(*map(add, first, others))
 
 
@@ -175,7 +178,7 @@ def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[
     readings.
     """
     seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
-    sums = _by_rule(names, tenants, counts) if by == "rule" else _by_ports(by, names, tenants, counts)
+    sums = _sum_rules(names, tenants, counts) if by == "rule" else _sum_ports(by, names, tenants, counts)
     views = [
         TopView(
             name=name, topology=item.topology, tenant=item.tenant, entity=item.entity,
@@ -197,7 +200,7 @@ def _rate(count: int, seconds: float) -> float:
     return count / seconds if seconds > 0 else 0.0
 
 
-def _by_rule(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
+def _sum_rules(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
     return {
         f"{rule.topology}/{rule.acl} {rule.number}": _Sum(
             rule.topology, rule.tenant, f"acls/{rule.acl}",
@@ -207,13 +210,13 @@ def _by_rule(names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _S
     }  # fmt: skip
 
 
-def _by_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
+def _sum_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> dict[str, _Sum]:
     sums: dict[str, _Sum] = {}
     for counted in by_port(names, tenants, counts):
         name, blank = _group(by, counted, names)
         if name:
             total = sums.setdefault(name, blank)
-            total.counts = added(total.counts, counted.counts)
+            total.counts = add_port_counts(total.counts, counted.counts)
     if by == "tenant":
         for rule in by_rule(names.intent, tenants, counts):
             tenant_sum = sums.get(f"{rule.topology}/{rule.tenant}")
@@ -222,7 +225,7 @@ def _by_ports(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> 
     return sums
 
 
-def _group(by: TopBy, counted: PortCounted, names: HostNames) -> tuple[str, _Sum]:
+def _group(by: TopBy, counted: PortTraffic, names: HostNames) -> tuple[str, _Sum]:
     topology = counted.owner.topology
     if by == "tenant":
         name = f"{topology}/{counted.tenant}" if counted.tenant and counted.summed else ""

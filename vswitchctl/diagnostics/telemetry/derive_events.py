@@ -36,12 +36,12 @@ def derive_events(
     all_drift = {**drifted, **{item.owner: item for item in drift}}
     repaired = [item for item in all_drift.values() if healed(item, after)]
     events = (
-        *_reached(before, after),
-        *_observed(before, after, pass_changes.found),
-        *(_drift(EventKind.DRIFT_FOUND, item) for item in drift),
-        *(_drift(EventKind.DRIFT_HEALED, item) for item in repaired),
-        *_gateways(before.desired, after.desired),
-        *_topologies(before.outcomes, after),
+        *_host_session_events(before, after),
+        *_observed_state_events(before, after, pass_changes.found),
+        *(_drift_event(EventKind.DRIFT_FOUND, item) for item in drift),
+        *(_drift_event(EventKind.DRIFT_HEALED, item) for item in repaired),
+        *_gateway_events(before.desired, after.desired),
+        *_topology_events(before.outcomes, after),
     )
     unrepaired = (
         {item.owner: item for item in all_drift.values() if item not in repaired} if all_drift else all_drift
@@ -57,10 +57,12 @@ def coalesce_events(events: tuple[NewEvent, ...]) -> tuple[NewEvent, ...]:
     if len(events) <= MAX_EVENTS_PER_KIND:
         return events
     counts = Counter((event.kind, event.topology) for event in events)
-    return tuple(_folded(events, counts))
+    return tuple(_summarize_large_groups(events, counts))
 
 
-def _folded(events: Iterable[NewEvent], counts: Mapping[tuple[EventKind, str], int]) -> Iterator[NewEvent]:
+def _summarize_large_groups(
+    events: Iterable[NewEvent], counts: Mapping[tuple[EventKind, str], int]
+) -> Iterator[NewEvent]:
     reported: set[tuple[EventKind, str]] = set()
     for event in events:
         group = event.kind, event.topology
@@ -75,7 +77,7 @@ def _folded(events: Iterable[NewEvent], counts: Mapping[tuple[EventKind, str], i
             yield NewEvent(event.kind, message, event.topology, "", {"count": counts[group]})
 
 
-def _reached(before: Pass, after: Pass) -> Iterator[NewEvent]:
+def _host_session_events(before: Pass, after: Pass) -> Iterator[NewEvent]:
     """Yield an event if the daemon lost or regained the ability to read the host's state."""
     if after.stale and not before.stale:
         yield NewEvent(
@@ -88,7 +90,7 @@ def _reached(before: Pass, after: Pass) -> Iterator[NewEvent]:
         yield NewEvent(EventKind.SESSION_CONNECTED, message, fields={"with": "host"})
 
 
-def _gateways(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
+def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
     """Yield an event if this host becomes, or stops being, the active gateway host of a network."""
     if was.answered == now.answered:
         return
@@ -116,22 +118,22 @@ def _gateways(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
             yield NewEvent(kind, message, *owner, {"bridge": bridge})
 
 
-def _observed(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
+def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
     if before.ovs is not None and after.ovs is not None:
         # Compare through the intermediate state, so that an object which was deleted and then recreated
         # causes both events.
         between = before.ovs if intermediate is None else intermediate
         for previous, current in ((before.ovs, between), (between, after.ovs)):
             if previous is not current:
-                yield from _switch(previous, current)
+                yield from _switch_events(previous, current)
     if before.netlink is not None and after.netlink is not None and before.netlink is not after.netlink:
-        yield from _links(before.netlink, after.netlink)
+        yield from _netlink_events(before.netlink, after.netlink)
     if before.domains is not None and after.domains is not None and before.domains is not after.domains:
-        yield from _domains(before.domains, after.domains)
+        yield from _libvirt_events(before.domains, after.domains)
 
 
-def _switch(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
-    yield from _bridges(previous.owned.bridges, current.owned.bridges)
+def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
+    yield from _bridge_events(previous.owned.bridges, current.owned.bridges)
     for key in (
         sorted(previous.ofports.keys() | current.ofports.keys())
         if previous.ofports != current.ofports
@@ -141,20 +143,20 @@ def _switch(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewEvent]:
         if old == new:
             continue
         if old is not None and key in previous.owned.ports:
-            yield _port(EventKind.PORT_GONE, key, previous.owned.ports[key], old)
+            yield _port_event(EventKind.PORT_GONE, key, previous.owned.ports[key], old)
         if new is not None and key in current.owned.ports:
-            yield _port(EventKind.PORT_PLUGGED, key, current.owned.ports[key], new)
+            yield _port_event(EventKind.PORT_PLUGGED, key, current.owned.ports[key], new)
     if previous.owned.ports != current.owned.ports:
-        yield from _changed_links(_patches(previous.owned.ports), _patches(current.owned.ports))
+        yield from _link_events(_patch_links(previous.owned.ports), _patch_links(current.owned.ports))
 
 
-def _patches(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
+def _patch_links(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
     """Return the links that are implemented by patch ports, ignoring the heartbeat patch ports."""
     owners = {spec.owner.text: spec.owner for spec in ports.values() if spec.type == "patch"}
     return {text: owner for text, owner in owners.items() if owner.entity.startswith("links/")}
 
 
-def _port(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -> NewEvent:
+def _port_event(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -> NewEvent:
     vif = spec.vif
     port = key.name if vif is None else f"{key.name} of VM '{vif.domain}'"
     if kind is EventKind.PORT_PLUGGED:
@@ -168,7 +170,7 @@ def _port(kind: EventKind, key: PortKey, spec: OvsPortSpec, number: int) -> NewE
     )  # fmt: skip
 
 
-def _bridges(previous: Mapping[str, object], current: Mapping[str, object]) -> Iterator[NewEvent]:
+def _bridge_events(previous: Mapping[str, object], current: Mapping[str, object]) -> Iterator[NewEvent]:
     kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
     for kind, changed, others in kinds:
         for name in sorted(changed.keys() - others.keys()):
@@ -181,14 +183,14 @@ def _bridges(previous: Mapping[str, object], current: Mapping[str, object]) -> I
             yield NewEvent(kind, f"bridge {name} {change}", *owner, {"bridge": name})
 
 
-def _links(previous: ObservedNetlink, current: ObservedNetlink) -> Iterator[NewEvent]:
-    yield from _bridges(previous.owned.linux_bridges, current.owned.linux_bridges)
+def _netlink_events(previous: ObservedNetlink, current: ObservedNetlink) -> Iterator[NewEvent]:
+    yield from _bridge_events(previous.owned.linux_bridges, current.owned.linux_bridges)
     if previous.owned.veths is not current.owned.veths:
         old = {key: veth.owner for key, veth in previous.owned.veths.items()}
-        yield from _changed_links(old, {key: veth.owner for key, veth in current.owned.veths.items()})
+        yield from _link_events(old, {key: veth.owner for key, veth in current.owned.veths.items()})
 
 
-def _changed_links(previous: Mapping[str, Owner], current: Mapping[str, Owner]) -> Iterator[NewEvent]:
+def _link_events(previous: Mapping[str, Owner], current: Mapping[str, Owner]) -> Iterator[NewEvent]:
     for kind, changed, others in (
         (EventKind.LINK_GONE, previous, current),
         (EventKind.LINK_MADE, current, previous),
@@ -199,7 +201,7 @@ def _changed_links(previous: Mapping[str, Owner], current: Mapping[str, Owner]) 
             yield NewEvent(kind, f"link {owner.entity.partition('/')[2]} {change}", *owner)
 
 
-def _domains(previous: ObservedDomains, current: ObservedDomains) -> Iterator[NewEvent]:
+def _libvirt_events(previous: ObservedDomains, current: ObservedDomains) -> Iterator[NewEvent]:
     for uri in sorted(current.silent.keys() - previous.silent.keys()):
         yield NewEvent(EventKind.SESSION_LOST, current.silent[uri], fields={"with": uri})
     for uri in sorted(previous.silent.keys() - current.silent.keys()):
@@ -207,10 +209,10 @@ def _domains(previous: ObservedDomains, current: ObservedDomains) -> Iterator[Ne
         yield NewEvent(EventKind.SESSION_CONNECTED, message, fields={"with": uri})
     old, new = ({domain.uuid: domain for domain in domains.domains} for domains in (previous, current))
     for uuid in sorted(old.keys() | new.keys()):
-        yield from _domain(old.get(uuid), new.get(uuid))
+        yield from _domain_events(old.get(uuid), new.get(uuid))
 
 
-def _domain(previous: Domain | None, current: Domain | None) -> Iterator[NewEvent]:
+def _domain_events(previous: Domain | None, current: Domain | None) -> Iterator[NewEvent]:
     domain = current or previous
     if domain is None:
         return
@@ -229,7 +231,7 @@ def _domain(previous: Domain | None, current: Domain | None) -> Iterator[NewEven
         yield NewEvent(EventKind.DOMAIN_CHANGED, message, fields={**fields, "state": current.state})
 
 
-def _drift(kind: EventKind, drift: Drift) -> NewEvent:
+def _drift_event(kind: EventKind, drift: Drift) -> NewEvent:
     name = drift.owner.entity
     if kind is EventKind.DRIFT_FOUND:
         message = f"{name} no longer matches the topology: {drift.text}"
@@ -238,12 +240,12 @@ def _drift(kind: EventKind, drift: Drift) -> NewEvent:
     return NewEvent(kind, message, *drift.owner, {"what": drift.text, "resources": len(drift.what)})
 
 
-def _topologies(previous: Mapping[str, Outcome], after: Pass) -> Iterator[NewEvent]:
+def _topology_events(previous: Mapping[str, Outcome], after: Pass) -> Iterator[NewEvent]:
     if after.stale:
         return
     for name, outcome in sorted(after.outcomes.items()):
         old = previous.get(name)
-        if not outcome.verified or (old is not None and _same(old, outcome)):
+        if not outcome.verified or (old is not None and _is_same_outcome(old, outcome)):
             continue
         if outcome.gone:
             yield NewEvent(EventKind.TOPOLOGY_DESTROYED, f"topology {name} was destroyed", name)
@@ -254,5 +256,5 @@ def _topologies(previous: Mapping[str, Outcome], after: Pass) -> Iterator[NewEve
             yield NewEvent(EventKind.TOPOLOGY_APPLIED, message, name, "", {"generation": outcome.generation})
 
 
-def _same(old: Outcome, current: Outcome) -> bool:
+def _is_same_outcome(old: Outcome, current: Outcome) -> bool:
     return (old.verified, old.gone, old.generation) == (current.verified, current.gone, current.generation)

@@ -25,7 +25,7 @@ seconds.
 disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
-def _counter(family: Family, registry: CollectorRegistry) -> Counter:
+def _create_counter(family: Family, registry: CollectorRegistry) -> Counter:
     return Counter(family.base, family.help, family.labels, registry=registry)
 
 
@@ -40,19 +40,19 @@ class Instruments(Watcher):
             buckets=PASS_BUCKETS,
             registry=registry,
         )
-        self._passes = _counter(metric_families.PASSES, registry)
-        self._flow_mods = _counter(metric_families.FLOW_MODS, registry)
+        self._passes = _create_counter(metric_families.PASSES, registry)
+        self._flow_mods = _create_counter(metric_families.FLOW_MODS, registry)
         self._fault_gauges = {
             gauge.name: Gauge(gauge.name, gauge.help, gauge.labels, registry=registry)
             for gauge in metric_families.FAULT_GAUGES
         }
-        self._transactions = _counter(metric_families.TRANSACTIONS, registry)
+        self._transactions = _create_counter(metric_families.TRANSACTIONS, registry)
         family = metric_families.TRANSACTION_SECONDS
         self._transaction_seconds = Histogram(
             family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
         )
-        self._migrations = _counter(metric_families.MIGRATIONS, registry)
-        self._migrated = _counter(metric_families.MIGRATED_CONNECTIONS, registry)
+        self._migrations = _create_counter(metric_families.MIGRATIONS, registry)
+        self._migrated = _create_counter(metric_families.MIGRATED_CONNECTIONS, registry)
         family = metric_families.MIGRATION_SECONDS
         self._phases = Histogram(
             family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
@@ -76,7 +76,7 @@ class Instruments(Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._seconds.observe(after.seconds)
-        self._passes.labels(_result(after)).inc()
+        self._passes.labels(_classify_pass(after)).inc()
         if pass_changes.flow_mods:
             self._flow_mods.inc(sum(pass_changes.flow_mods.values()))
 
@@ -85,10 +85,10 @@ class Instruments(Watcher):
         self._fault_gauges[name].labels(*labels).set(is_present)
 
     def intent_transaction(self, seconds: float, done: bool) -> None:
-        self._transaction("intent", seconds, done)
+        self._record_transaction("intent", seconds, done)
 
     def switch_transaction(self, seconds: float, done: bool) -> None:
-        self._transaction("open_vswitch", seconds, done)
+        self._record_transaction("open_vswitch", seconds, done)
 
     def migration(self, ended: MigrationView) -> None:
         """Update the metrics after a migration to this host has succeeded or failed."""
@@ -99,12 +99,12 @@ class Instruments(Watcher):
             for phase, ms in ended.phases().items():
                 self._phases.labels(phase).observe(ms / 1000)
 
-    def _transaction(self, database: str, seconds: float, done: bool) -> None:
+    def _record_transaction(self, database: str, seconds: float, done: bool) -> None:
         self._transactions.labels(database, "done" if done else "failed").inc()
         self._transaction_seconds.labels(database).observe(seconds)
 
 
-def _result(finished: Pass) -> str:
+def _classify_pass(finished: Pass) -> str:
     if finished.stale:
         return "stale"
     if any(outcome.failures for outcome in finished.outcomes.values()):

@@ -30,7 +30,7 @@ MAX_ACL_LINES = 1000
 The lines have a separate buffer, so that a flood of logged packets cannot displace other events.
 """
 
-BATCH = 256
+MAX_BATCH_SIZE = 256
 """A subscriber receives at most this many events in one batch."""
 
 ALL = EventFilter()
@@ -118,13 +118,13 @@ class Journal:
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
         """This random ID distinguishes the event numbers of different runs of the daemon."""
-        self._acls, self._others = _FairRing(kept_of_acls), _Ring(kept)
+        self._acls, self._general_events = _FairRing(kept_of_acls), _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
-        self._wakes: tuple[Wake, ...] = ()
+        self._wake_callbacks: tuple[Wake, ...] = ()
         self._counts: Counter[EventKind] = Counter()
         self._lost = 0
-        self._following = 0
+        self._subscriber_count = 0
 
     def record(self, *new_events: NewEvent) -> None:
         """Append the events to the journal in order, and then notify the subscribers once."""
@@ -139,7 +139,7 @@ class Journal:
             if self._last == last_number:
                 return
             self._changed.notify_all()
-        for wake in self._wakes:
+        for wake in self._wake_callbacks:
             wake()
 
     def _add(self, new_event: NewEvent, share: bytes) -> None:
@@ -154,10 +154,10 @@ class Journal:
         if new_event.kind is EventKind.ACL_LOG:
             self._acls.append(event, share)
         else:
-            self._others.append(event)
+            self._general_events.append(event)
 
     def after(
-        self, number: int, event_filter: EventFilter = ALL, limit: int = BATCH, reported: int = 0
+        self, number: int, event_filter: EventFilter = ALL, limit: int = MAX_BATCH_SIZE, reported: int = 0
     ) -> EventBatch:
         """Return up to `limit` matching events after the sequence number `number`, oldest first.
 
@@ -169,13 +169,13 @@ class Journal:
             if number > self._last:
                 number = reported = 0
             discarded = max((ring.gone for ring in self._rings(event_filter)), default=0)
-            missed = self._missing(number, discarded) - reported
+            missed = self._count_discarded(number, discarded) - reported
             self._lost += missed
-            matching = (event for event in self._above(number) if event_filter.fits(event))
+            matching = (event for event in self._events_after(number) if event_filter.fits(event))
             events = tuple(islice(matching, limit))
             has_more = next(matching, None) is not None
             last = events[-1].number if has_more and events else self._last
-            reported = self._missing(last, discarded)
+            reported = self._count_discarded(last, discarded)
         if missed:
             events = (_lost(missed, discarded), *events)
         return EventBatch(events, last, reported, has_more)
@@ -185,7 +185,7 @@ class Journal:
     ) -> tuple[EventView, ...]:
         """Return the last `count` matching events, oldest first. Omit events from before `since`."""
         with self._changed:
-            events = merge(reversed(self._acls), reversed(self._others), key=_number, reverse=True)
+            events = merge(reversed(self._acls), reversed(self._general_events), key=_number, reverse=True)
             recent = takewhile(lambda event: since is None or event.time >= since, events)
             newest_first = tuple(islice(filter(event_filter.fits, recent), count))
         return newest_first[::-1]
@@ -195,17 +195,17 @@ class Journal:
         if event_filter.concerns(acls):
             yield self._acls
         if not event_filter.kinds or any(kind.partition(".")[0] != acls for kind in event_filter.kinds):
-            yield self._others
+            yield self._general_events
 
-    def _missing(self, start: int, end: int) -> int:
+    def _count_discarded(self, start: int, end: int) -> int:
         """Count the discarded events whose sequence number is above `start` and at most `end`."""
         if end <= start:
             return 0
-        retained = sum(ring.place(end) - ring.place(start) for ring in (self._acls, self._others))
+        retained = sum(ring.place(end) - ring.place(start) for ring in (self._acls, self._general_events))
         return end - start - retained
 
-    def _above(self, number: int) -> Iterator[EventView]:
-        return merge(self._acls.above(number), self._others.above(number), key=_number)
+    def _events_after(self, number: int) -> Iterator[EventView]:
+        return merge(self._acls.above(number), self._general_events.above(number), key=_number)
 
     def of_acls(self) -> tuple[EventView, ...]:
         """Return the ACL log lines that are still in the journal."""
@@ -226,11 +226,11 @@ class Journal:
         `wake` is called from the thread that records the events, and must return immediately.
         """
         with self._changed:
-            self._wakes += (wake,)
+            self._wake_callbacks += (wake,)
 
         def end() -> None:
             with self._changed:
-                self._wakes = tuple(waker for waker in self._wakes if waker is not wake)
+                self._wake_callbacks = tuple(waker for waker in self._wake_callbacks if waker is not wake)
 
         return end
 
@@ -244,12 +244,12 @@ class Journal:
     def followers(self) -> int:
         """Return the number of clients that subscribe to events."""
         with self._changed:
-            return self._following
+            return self._subscriber_count
 
     def joined(self, change: int) -> None:
         """Adjust the subscriber count. `change` is 1 if a subscriber joins and -1 if it leaves."""
         with self._changed:
-            self._following += change
+            self._subscriber_count += change
 
     @property
     def lost(self) -> int:

@@ -31,7 +31,7 @@ _ROUTER = ("topology", "tenant", "router")
 _BRIDGE = ("topology", "bridge")
 
 
-def _ports(what: str, received: str, sent: str) -> tuple[Family, Family]:
+def _port_counter_pair(what: str, received: str, sent: str) -> tuple[Family, Family]:
     return (
         Family(f"vswitchctl_port_receive_{what}_total", "counter", _PORT, received),
         Family(f"vswitchctl_port_transmit_{what}_total", "counter", _PORT, sent),
@@ -63,22 +63,22 @@ HEALTH = Family(
     ),
 )
 PORTS = (
-    *_ports(
+    *_port_counter_pair(
         "packets",
         "Number of packets that the switch has received on the port since the port was opened.",
         "Number of packets that the switch has sent on the port since the port was opened.",
     ),
-    *_ports(
+    *_port_counter_pair(
         "bytes",
         "Number of bytes that the switch has received on the port since the port was opened.",
         "Number of bytes that the switch has sent on the port since the port was opened.",
     ),
-    *_ports(
+    *_port_counter_pair(
         "drops",
         "Number of incoming packets that the port has dropped since the port was opened.",
         "Number of outgoing packets that the port has dropped since the port was opened.",
     ),
-    *_ports(
+    *_port_counter_pair(
         "errors",
         "Number of receive errors on the port since the port was opened.",
         "Number of transmit errors on the port since the port was opened.",

@@ -21,7 +21,7 @@ CACHE_INTERVAL = 1.0
 """The counters of a bridge are cached for this many seconds."""
 
 
-class CounterReads:
+class CounterCache:
     """A thread-safe cache of each bridge's most recent counters or read error."""
 
     def __init__(
@@ -30,7 +30,7 @@ class CounterReads:
         self._read = read
         self._clock = clock
         self._lock = threading.Lock()
-        self._turns: dict[str, threading.Lock] = defaultdict(threading.Lock)
+        self._bridge_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         self._last: dict[str, tuple[float, BridgeCounts | RetryableError]] = {}
         self.reads = 0
 
@@ -43,8 +43,8 @@ class CounterReads:
         with self._lock:
             for obsolete_bridge in self._last.keys() - set(requested):
                 self._last.pop(obsolete_bridge)
-                self._turns.pop(obsolete_bridge, None)
-            locks = {bridge: self._turns[bridge] for bridge in requested}
+                self._bridge_locks.pop(obsolete_bridge, None)
+            locks = {bridge: self._bridge_locks[bridge] for bridge in requested}
         all_counts = {}
         for bridge, lock in locks.items():
             with lock:
@@ -80,7 +80,7 @@ class CounterService:
         self._tables = frozenset(
             table for hooks in load_hooks(MetricsHooks).values() for table in hooks.counted_tables
         )
-        self._reads = CounterReads(self._read)
+        self._reads = CounterCache(self._read)
 
     @property
     def reads(self) -> int:

@@ -35,7 +35,7 @@ class Recorder(Watcher):
 
     def session(self, bridge: str, connected: bool) -> None:
         """Record that the OpenFlow session with a bridge was established or lost."""
-        topology, entity = self._bridge(bridge)
+        topology, entity = self._bridge_owner(bridge)
         kind = EventKind.SESSION_CONNECTED if connected else EventKind.SESSION_LOST
         if connected:
             message = f"the OpenFlow session with bridge {bridge} was established"
@@ -59,7 +59,7 @@ class Recorder(Watcher):
         message = f"port {port} of bridge {bridge} is up" if up else f"port {port} of bridge {bridge} is down"
         self.journal.record(NewEvent(kind, message, *spec.owner, {"bridge": bridge, "port": port}))
 
-    def _bridge(self, name: str) -> tuple[str, str]:
+    def _bridge_owner(self, name: str) -> tuple[str, str]:
         ovs = self._last.ovs
         spec = None if ovs is None else ovs.owned.bridges.get(name)
         spec = spec or self._last.desired.ovs.bridges.get(name)

@@ -22,7 +22,7 @@ from vswitchctl.model.state.counters import BridgeCounts
 
 _Labels = tuple[str, ...]
 
-_TENANTS = (
+_TENANT_FAMILIES = (
     metric_families.TENANT_RX_PACKETS, metric_families.TENANT_TX_PACKETS, metric_families.TENANT_RX_BYTES,
     metric_families.TENANT_TX_BYTES, metric_families.TENANT_DROPS,
 )  # fmt: skip
@@ -49,7 +49,7 @@ class Sums:
         for (name, labels), value in sums:
             rows_by_metric[name].append((labels, value))
         counters = [family for hooks in load_hooks(MetricsHooks).values() for family in hooks.counters]
-        for family in sorted((*_TENANTS, *counters), key=metric_families.FAMILIES.index):
+        for family in sorted((*_TENANT_FAMILIES, *counters), key=metric_families.FAMILIES.index):
             metric = CounterMetricFamily(family.base, family.help, labels=family.labels)
             for labels, value in rows_by_metric[family.name]:
                 metric.add_metric(labels, value)
@@ -59,7 +59,9 @@ class Sums:
         zero_counts = {bridge: BridgeCounts() for bridge in counts}
         previous = {bridge: bridge_counts for bridge, bridge_counts in self._last.items() if bridge in counts}
         increments: dict[tuple[str, _Labels], float] = defaultdict(float)
-        for family, labels, value in _counted(names, tenants, since({**zero_counts, **previous}, counts)):
+        for family, labels, value in _list_increments(
+            names, tenants, since({**zero_counts, **previous}, counts)
+        ):
             increments[family.name, labels] += value
         self._sums = {series: self._sums.get(series, 0.0) + value for series, value in increments.items()}
         all_counts = {**self._last, **counts}
@@ -68,17 +70,17 @@ class Sums:
         }
 
 
-def _counted(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
+def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
     for topology, stored in names.intent.items():
         for tenant in stored.topology.tenants:
-            for family in _TENANTS[:-1]:
+            for family in _TENANT_FAMILIES[:-1]:
                 yield family, (topology, tenant), 0.0
             for reason in ("acl", "port"):
                 yield metric_families.TENANT_DROPS, (topology, tenant, reason), 0.0
     for port in by_port(names, tenants, counts):
         if port.tenant and port.summed:
             tenant_labels, counted = (port.owner.topology, port.tenant), port.counts
-            yield from zip(_TENANTS[:-1], (tenant_labels,) * 4, counted[:4], strict=True)
+            yield from zip(_TENANT_FAMILIES[:-1], (tenant_labels,) * 4, counted[:4], strict=True)
             yield (
                 metric_families.TENANT_DROPS,
                 (*tenant_labels, "port"),

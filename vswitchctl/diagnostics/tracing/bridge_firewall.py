@@ -18,7 +18,7 @@ SYSCTLS = Path("/proc/sys/net/bridge")
 """This sysctl directory exists only while the br_netfilter module is loaded."""
 
 
-def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
+def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
     """Add a warning if a delivered packet crosses a local Linux bridge that the firewall filters."""
     names = {source.via or source.end}
     if to is not None:
@@ -32,7 +32,7 @@ def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -
         for name in names
         if isinstance(topology.nodes.get(name), LinuxBridge) and hosts.get(name) in (HOME, host)
     )
-    if not view.delivered or not bridges or not _seen(view.forth.packet):
+    if not view.delivered or not bridges or not _is_filtered(view.forth.packet):
         return view
     remark = (
         f"the host's firewall also filters the frames in Linux bridge {', '.join(bridges)} and may drop the "
@@ -41,7 +41,7 @@ def with_remark(view: TraceView, source: Sender, to: Sender | None, host: str) -
     return view.model_copy(update={"sentence": f"{view.sentence}; {remark}"})
 
 
-def _seen(packet: str) -> bool:
+def _is_filtered(packet: str) -> bool:
     """Check whether the firewall filters packets of this packet's IP version in Linux bridges."""
     name = "ip6tables" if "ipv6_dst=" in packet else "iptables" if "nw_dst=" in packet else ""
     try:

@@ -19,11 +19,11 @@ from vswitchctl.diagnostics.tracing.conntrack_entries import (
     REPLY,
     UNTRACKED,
     Connection,
-    of_connection,
+    match_conntrack_entry,
 )
 from vswitchctl.diagnostics.tracing.walk import ConntrackLookup
 from vswitchctl.errors import UserError
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 
 class GivenConnection(NamedTuple):
@@ -38,7 +38,7 @@ class GivenConnection(NamedTuple):
     error: bool = False
 
 
-def state_of(text: str) -> str:
+def normalise_ct_state(text: str) -> str:
     """Normalise a ct_state such as 'est+trk' or '+est-rpl+trk' to the form 'est|trk'.
 
     Raise UserError for an unknown flag.
@@ -48,12 +48,13 @@ def state_of(text: str) -> str:
     for flag in [word.lstrip("+-") for word in words]:
         if flag not in CT_FLAGS:
             raise UserError(
-                f"'{flag}' is not a conntrack state", one_of(flag, list(CT_FLAGS), "use one of these states:")
+                f"'{flag}' is not a conntrack state",
+                suggest_name(flag, list(CT_FLAGS), "use one of these states:"),
             )
     return "|".join(flag for flag in CT_FLAGS if flag in flags or flag == "trk")
 
 
-def look_up(
+def look_up_connection(
     connection: Connection, given: GivenConnection | None, zone: int, entries: Callable[[], Iterable[str]]
 ) -> ConntrackLookup:
     """Return the conntrack state and the conntrack mark of a packet's connection.
@@ -80,7 +81,7 @@ def look_up(
 
 
 def _find_entry(lines: Iterable[str], connection: Connection) -> tuple[str, int] | None:
-    return next(filter(None, (of_connection(line, connection) for line in lines)), None)
+    return next(filter(None, (match_conntrack_entry(line, connection) for line in lines)), None)
 
 
 def original_fields(connection: Connection, given: GivenConnection | None, state: str) -> dict[str, str]:

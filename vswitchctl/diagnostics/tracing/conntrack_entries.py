@@ -19,10 +19,10 @@ _TUPLE = re.compile(
     r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+),(?:sport=(\d+),dport=(\d+)|id=\d+,type=(\d+),code=(\d+))\)"
 )
 ICMP_PROTOCOLS = {"1": "icmp", "58": "icmpv6"}
-_WORDS = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
+_PROTOCOL_NAMES = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
 
 
-def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
+def match_conntrack_entry(line: str, connection: Connection) -> tuple[str, int] | None:
     """Return the state and the mark if a line of dpctl/dump-conntrack describes the packet's connection.
 
     For an entry that was transferred from another switch, the result describes the entry as it will be after
@@ -30,7 +30,7 @@ def of_connection(line: str, connection: Connection) -> tuple[str, int] | None:
     traced packet has no ICMP identifier.
     """
     protocol, *ends = connection
-    if not line.startswith(f"{_WORDS.get(protocol)},"):
+    if not line.startswith(f"{_PROTOCOL_NAMES.get(protocol)},"):
         return None
     for side, *match in _TUPLE.findall(line):
         if [text for text in match if text] == ends:

@@ -15,8 +15,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.graph.paths import forwarding, pair
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.queries.virtual_ips import floating_last
+from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 
 
 @dataclass(frozen=True)
@@ -94,7 +94,7 @@ class Sender:
 
     @cached_property
     def _ordered(self) -> tuple[str, ...]:
-        return tuple(str(ip_interface(text).ip) for text in floating_last(self.topology, self.end))
+        return tuple(str(ip_interface(text).ip) for text in sort_virtual_ips_last(self.topology, self.end))
 
 
 def find_sender(names: HostNames, text: str) -> Sender:
@@ -103,20 +103,20 @@ def find_sender(names: HostNames, text: str) -> Sender:
     Raise NotFound if the endpoint does not exist. Raise UserError if the name is ambiguous or the endpoint is
     not connected.
     """
-    stored, name = _stored(names, text)
-    matches = list(_ends(stored, name))
+    stored, name = _resolve_topologies(names, text)
+    matches = list(_match_endpoints(stored, name))
     if not matches:
-        raise _unknown(names, text, name)
-    return _entered(names, *_only(text, matches))
+        raise _unknown_endpoint_error(names, text, name)
+    return _find_endpoint_sender(names, *_require_single_match(text, matches))
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
     """Return the endpoint with this name if it is on another host. The result has no bridge and no port."""
-    stored, name = _stored(names, text)
-    matches = list(_ends(stored, name))
+    stored, name = _resolve_topologies(names, text)
+    matches = list(_match_endpoints(stored, name))
     if not matches:
         return None
-    topology, end = _only(text, matches)
+    topology, end = _require_single_match(text, matches)
     node = split_end(end)[0]
     is_elsewhere = node in placement(topology.topology) and node not in names.here[topology.topology.name]
     return Sender(topology, end, "", 0) if is_elsewhere else None
@@ -129,27 +129,27 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
     `port` is the number or the device name of the ingress port. Raise NotFound or UserError if the arguments
     do not identify exactly one port.
     """
-    stored, name = _stored(names, text)
+    stored, name = _resolve_topologies(names, text)
     if port:
-        return _port_of(names, name, port)
-    if ends := list(_ends(stored, name)):
-        return _entered(names, *_only(text, ends))
+        return _find_sender_by_port(names, name, port)
+    if ends := list(_match_endpoints(stored, name)):
+        return _find_endpoint_sender(names, *_require_single_match(text, ends))
     nodes = [
         (candidate, name)
         for candidate in stored
         if isinstance(candidate.topology.nodes.get(name), Uplink | LinuxBridge)
     ]
     if nodes:
-        return _of_node(names, *_only(text, nodes))
+        return _find_node_sender(names, *_require_single_match(text, nodes))
     for key in names.ofports:
         if key.name == name and key.bridge != name and key in names.ports:
-            return _at(names, key.bridge, names.ofports[key])
+            return _require_sender_at(names, key.bridge, names.ofports[key])
     if name in names.bridges:
         raise UserError(
             f"the trace needs the port through which the packet enters bridge '{name}'",
             "add in_port=NUMBER or in_port=DEVICE to --packet",
         )
-    raise _unknown(names, text, name)
+    raise _unknown_endpoint_error(names, text, name)
 
 
 def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
@@ -167,7 +167,7 @@ def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
     return Sender(stored, end or owner.entity.partition("/")[2], bridge, port, entity=entity, inside=inside)
 
 
-def _at(names: HostNames, bridge: str, port: int) -> Sender:
+def _require_sender_at(names: HostNames, bridge: str, port: int) -> Sender:
     sender = sender_at(names, bridge, port)
     if sender is None:
         raise NotFound(
@@ -177,7 +177,7 @@ def _at(names: HostNames, bridge: str, port: int) -> Sender:
     return sender
 
 
-def _port_of(names: HostNames, bridge: str, port: str) -> Sender:
+def _find_sender_by_port(names: HostNames, bridge: str, port: str) -> Sender:
     if bridge not in names.bridges:
         raise UserError(
             f"in_port requires a bridge as the source, but '{bridge}' is not a bridge",
@@ -185,23 +185,23 @@ def _port_of(names: HostNames, bridge: str, port: str) -> Sender:
         )
     numbers = {key.name: number for key, number in names.ofports.items() if key.bridge == bridge}
     if port.isdecimal() and int(port) in numbers.values():
-        return _at(names, bridge, int(port))
+        return _require_sender_at(names, bridge, int(port))
     if port not in numbers:
         remedy = (
-            one_of(port, sorted(numbers), "use one of these ports:")
+            suggest_name(port, sorted(numbers), "use one of these ports:")
             or "to list the ports, run: vswitchctl show ports"
         )
         raise NotFound(f"bridge '{bridge}' has no port '{port}'", remedy)
-    return _at(names, bridge, numbers[port])
+    return _require_sender_at(names, bridge, numbers[port])
 
 
-def _stored(names: HostNames, text: str) -> tuple[list[Stored], str]:
+def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]:
     """Return the topologies in which to look for a name, and the name without 'TOPOLOGY/'.
 
     For a VM that is named as NETWORK/DOMAIN, the result is its topology and its endpoint.
     """
     if vms := vm_endpoints(names.intent, text):
-        stored, end = _only(text, vms)
+        stored, end = _require_single_match(text, vms)
         return [stored], end
     if (error := unknown_vm(names.intent, text)) is not None:
         raise error
@@ -209,7 +209,7 @@ def _stored(names: HostNames, text: str) -> tuple[list[Stored], str]:
     return ([names.topology(topology)] if slash else list(names.intent.values())), name
 
 
-def _ends(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
+def _match_endpoints(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
     return (
         (candidate, end)
         for candidate in stored
@@ -218,7 +218,7 @@ def _ends(stored: list[Stored], name: str) -> Iterator[tuple[Stored, str]]:
     )
 
 
-def _only(text: str, matches: list[tuple[Stored, str]]) -> tuple[Stored, str]:
+def _require_single_match(text: str, matches: list[tuple[Stored, str]]) -> tuple[Stored, str]:
     if len(matches) > 1:
         ends = ", ".join(f"{match.topology.name}/{end}" for match, end in matches)
         raise UserError(
@@ -228,28 +228,28 @@ def _only(text: str, matches: list[tuple[Stored, str]]) -> tuple[Stored, str]:
     return matches[0]
 
 
-def _unknown(names: HostNames, text: str, name: str) -> NotFound:
+def _unknown_endpoint_error(names: HostNames, text: str, name: str) -> NotFound:
     ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
     return NotFound(
         f"endpoint '{text}' does not exist",
-        one_of(name, sorted(ends), "use one of these endpoints:")
+        suggest_name(name, sorted(ends), "use one of these endpoints:")
         or "to list the endpoints and their links, run: vswitchctl show links",
     )
 
 
-def _of_node(names: HostNames, stored: Stored, node: str) -> Sender:
+def _find_node_sender(names: HostNames, stored: Stored, node: str) -> Sender:
     """Return the managed port that receives the packets of an uplink or a Linux bridge."""
     for (bridge, port), end in sorted(names.behind.items()):
         if end == node and names.port_owners[bridge, port].topology == stored.topology.name:
-            return _at(names, bridge, port)
+            return _require_sender_at(names, bridge, port)
     raise UserError(
         f"node '{node}' is not currently connected to a bridge",
         "to check the links, run: vswitchctl show links",
     )
 
 
-def _entered(names: HostNames, stored: Stored, end: str) -> Sender:
-    via, bridge, owner = _switch(stored, end)
+def _find_endpoint_sender(names: HostNames, stored: Stored, end: str) -> Sender:
+    via, bridge, owner = _find_ingress_bridge(stored, end)
     key = next(
         (key for key, spec in names.ports.items() if spec.owner == owner and key.bridge == bridge), None
     )
@@ -261,7 +261,7 @@ def _entered(names: HostNames, stored: Stored, end: str) -> Sender:
     return Sender(stored, end, bridge, names.ofports[key], via)
 
 
-def _switch(stored: Stored, end: str) -> tuple[str, str, Owner]:
+def _find_ingress_bridge(stored: Stored, end: str) -> tuple[str, str, Owner]:
     """Find the Open vSwitch bridge that an endpoint's frames enter first.
 
     Return the Linux bridge that the frames cross before (or ''), the Open vSwitch bridge, and the entity that
@@ -274,11 +274,11 @@ def _switch(stored: Stored, end: str) -> tuple[str, str, Owner]:
             switch = next(link_end for link_end in link.ends if link_end != end)
             if isinstance(topology.nodes.get(switch), Bridge):
                 return "", switch, Owner(name, f"links/{link_name(link)}")
-            return switch, *_behind_linux(topology, end, switch)
+            return switch, *_find_ovs_bridge_behind(topology, end, switch)
     raise UserError(f"endpoint '{end}' has no link", "add a link for the endpoint to the topology file")
 
 
-def _behind_linux(topology: Topology, end: str, linux: str) -> tuple[str, Owner]:
+def _find_ovs_bridge_behind(topology: Topology, end: str, linux: str) -> tuple[str, Owner]:
     """Follow the network's spanning tree from a Linux bridge to an Open vSwitch bridge.
 
     Return the Open vSwitch bridge and the link that leads to it.

@@ -19,7 +19,7 @@ from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import split_end
@@ -56,20 +56,22 @@ class Hosts:
         self.names = names
         self.faults = faults or SiteFaults(names.host)
         self._owners = owners
-        self._near = frozenset(names.intent)
+        self._local_topologies = frozenset(names.intent)
         self._appctl = appctl
         self._peers = peers
-        self._whole = whole
+        self._read_all_topologies = whole
         self._lock = Lock()
         self._known: set[tuple[str, str]] = set()
-        self._far: dict[str, str] = {}
+        self._remote_host_by_bridge: dict[str, str] = {}
 
     @property
     def owners(self) -> Mapping[int, Owner]:
         """Map each flow cookie, without its rule number, to the entity that owns the flow."""
         intent = self.names.intent.items()
         remote_owners = [
-            owners_of(stored.topology, stored.places) for name, stored in intent if name not in self._near
+            owners_of(stored.topology, stored.places)
+            for name, stored in intent
+            if name not in self._local_topologies
         ]
         # ChainMap expects mutable mappings, but callers only read the result.
         return ChainMap(self._owners, *remote_owners)  # type: ignore[arg-type]
@@ -79,7 +81,7 @@ class Hosts:
 
         Raise UserError if the command is rejected, and Unreachable if the host does not reply.
         """
-        host = self._far.get(bridge)
+        host = self._remote_host_by_bridge.get(bridge)
         if host is None:
             self.faults.require_running(self.names.host)
             return self._appctl(*command)
@@ -90,7 +92,7 @@ class Hosts:
 
     def host_of(self, bridge: str) -> str:
         """Return the remote host that has the bridge, or '' if the bridge is local."""
-        return self._far.get(bridge, "")
+        return self._remote_host_by_bridge.get(bridge, "")
 
     def ask(self, host: str, commands: Sequence[tuple[str, ...]]) -> list[str | UserError]:
         """Run ovs-appctl commands on another host, and return the output or the error of each command.
@@ -111,7 +113,7 @@ class Hosts:
         Raise NotFound if the topology does not exist, and Unreachable if the database cannot be read.
         """
         if name not in self.names.intent:
-            self._know_all()
+            self._load_all_topologies()
         return self.names.topology(name)
 
     def meet(self, text: str) -> None:
@@ -121,14 +123,14 @@ class Hosts:
         or Unreachable if the host cannot be queried.
         """
         if not named_nodes(self.names.intent, text):
-            self._know_all()
+            self._load_all_topologies()
         for stored, node in named_nodes(self.names.intent, text):
             self.cross(stored, node)
 
     def read_faults(self, *texts: str) -> None:
         """Ask the hosts of these endpoints or nodes for their health, concurrently."""
         if not all(named_nodes(self.names.intent, text) for text in texts):
-            self._know_all()
+            self._load_all_topologies()
         nodes = [node for text in texts for node in named_nodes(self.names.intent, text)]
         self.faults.read_all(filter(None, (self._daemon_host(stored, node) for stored, node in nodes)))
 
@@ -139,8 +141,8 @@ class Hosts:
             return ""
         return self.names.host if is_here(place, self.names.host, stored.home) else place or stored.home
 
-    def _know_all(self) -> None:
-        self.names = replace(self.names, intent={**self._whole(), **self.names.intent})
+    def _load_all_topologies(self) -> None:
+        self.names = replace(self.names, intent={**self._read_all_topologies(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
         """Load the bridges and the ports of a node's host, and return the updated `names`.
@@ -167,15 +169,15 @@ class Hosts:
         topology, host = stored.topology.name, node_host or stored.home
         if (topology, host) not in self._known:
             self._known.add((topology, host))
-            self._know(topology, host)
+            self._load_host(topology, host)
         return self.names
 
-    def _know(self, topology: str, host: str) -> None:
+    def _load_host(self, topology: str, host: str) -> None:
         bridges = [view for view in self._asked(host, "/bridges", BridgeView) if view.topology == topology]
         ports = [view for view in self._asked(host, "/ports", PortView) if view.topology == topology]
         with self._lock:
-            self._far |= {view.name: host for view in bridges if view.kind == "bridge"}
-            self.names = self.names.beside(names_of(bridges, ports))
+            self._remote_host_by_bridge |= {view.name: host for view in bridges if view.kind == "bridge"}
+            self.names = self.names.beside(build_host_names(bridges, ports))
 
     def _asked(self, host: str, path: str, view: type[V], body: bytes = b"") -> list[V]:
         if self._peers is None:
@@ -183,11 +185,11 @@ class Hosts:
                 f"cannot follow the packet to host '{host}': this daemon does not know any other hosts"
             )
         headers = {"content-type": "application/json"} if body else {}
-        question = Question(f"{API}{path}", (), "POST" if body else "GET", headers, body)
+        question = PeerRequest(f"{API}{path}", (), "POST" if body else "GET", headers, body)
         return [view.model_validate_json(line) for line in self._peers.ask(host, question).lines()]
 
 
-def names_of(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNames:
+def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNames:
     """Build the name lookup tables for the bridges and the ports that another host's API reported."""
     keys = {PortKey(view.bridge, view.name): view for view in ports}
     return HostNames(

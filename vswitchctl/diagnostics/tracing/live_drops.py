@@ -47,7 +47,7 @@ from vswitchctl.pipeline.tables import FLOOD, NAT_FRAGMENTS
 from vswitchctl.pipeline.trace_text import Traced, flow_text, headers, parse_trace, vlan_of
 from vswitchctl.reconcile.handle import LoopHandle
 
-INTERVAL = 1.0
+POLL_INTERVAL = 1.0
 """A live trace waits this many seconds between two dumps of the datapath's flow cache."""
 
 MAX_TIME_SHARE = 0.1
@@ -62,10 +62,10 @@ A full dump of this size occupies ovs-vswitchd for 0.4 s and produces 10 MB of t
 MAX_TRACES = 50
 """Each poll traces at most this many cached flows, the busiest first. The rest are only counted."""
 
-_COPY = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
+_FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
 """This pattern extracts the output port of each packet copy from a flow of the `flood` table."""
 
-_NOISE = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
+_HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
 
 
 class LiveService:
@@ -75,8 +75,8 @@ class LiveService:
         self._flows = flows
         self._loop = loop
         self._appctl = appctl
-        self._turn = threading.Lock()
-        self._rested = 0.0
+        self._dump_lock = threading.Lock()
+        self._next_dump_time = 0.0
 
     def live(self, query: LiveQuery) -> Iterator[tuple[DroppedPacket, ...]]:
         """Return an iterator that polls the datapath and yields the new drops after each poll.
@@ -89,36 +89,38 @@ class LiveService:
         selection = LiveFilter(names, query)
         previous_dump = PreviousDump(self._ports())
         self._read(names, selection, previous_dump)
-        return self._looks(query, selection, previous_dump)
+        return self._poll(query, selection, previous_dump)
 
-    def _looks(
+    def _poll(
         self, query: LiveQuery, selection: LiveFilter, look: PreviousDump
     ) -> Iterator[tuple[DroppedPacket, ...]]:
         end = time.monotonic() + query.timeout
         remaining = query.count
         while (remaining is None or remaining > 0) and (seconds_left := end - time.monotonic()) > 0:
             # Polling is necessary, because the datapath does not announce counter changes.
-            threading.Event().wait(min(INTERVAL, seconds_left))
+            threading.Event().wait(min(POLL_INTERVAL, seconds_left))
             names = self._flows.names()
-            drops = self._dropped(names, selection, look, self._read(names, selection, look))[:remaining]
+            drops = self._explain_drops(names, selection, look, self._read(names, selection, look))[
+                :remaining
+            ]
             yield tuple(drops)
             remaining = None if remaining is None else remaining - len(drops)
 
     def _ports(self) -> Ports:
         return parse_ports(self._appctl("dpif/show"))
 
-    def _read(self, names: HostNames, selection: LiveFilter, look: PreviousDump) -> list[Growth]:
+    def _read(self, names: HostNames, selection: LiveFilter, look: PreviousDump) -> list[DroppingFlow]:
         """Return the cached flows that have dropped packets since the previous dump, the busiest first."""
         flows = []
         for kind in sorted({spec.datapath_type for spec in names.bridges.values()}):
-            with self._turn:
-                threading.Event().wait(max(0.0, self._rested - time.monotonic()))
+            with self._dump_lock:
+                threading.Event().wait(max(0.0, self._next_dump_time - time.monotonic()))
                 began = time.monotonic()
                 try:
                     flows += look.new(kind, self._dump(kind, selection, look), began)
                 finally:
                     ended = time.monotonic()
-                    self._rested = ended + (ended - began) * (1 / MAX_TIME_SHARE - 1)
+                    self._next_dump_time = ended + (ended - began) * (1 / MAX_TIME_SHARE - 1)
         return sorted(flows, key=lambda growth: -growth.packets)
 
     def _dump(self, kind: str, selection: LiveFilter, look: PreviousDump) -> Iterator[Megaflow]:
@@ -142,8 +144,8 @@ class LiveService:
         dump = self._appctl("dpctl/dump-flows", *options)
         return (flow for flow in parse_flows(dump.split("\n")) if flow.drops)
 
-    def _dropped(
-        self, names: HostNames, selection: LiveFilter, look: PreviousDump, grown: list[Growth]
+    def _explain_drops(
+        self, names: HostNames, selection: LiveFilter, look: PreviousDump, grown: list[DroppingFlow]
     ) -> list[DroppedPacket]:
         judge = Judge(names, self._loop.snapshot().last_pass.desired.cookies)
         shown: list[DroppedPacket] = []
@@ -155,20 +157,25 @@ class LiveService:
             sender = look.place(names, growth, self._ports)
             if sender is not None:
                 traces += 1
-                view = self._judged(names, judge, selection, growth, sender)
+                view = self._explain_drop(names, judge, selection, growth, sender)
                 shown += [view] if view is not None else []
         return [view.model_copy(update={"left_out": left_out}) for view in shown[:1]] + shown[1:]
 
-    def _judged(
-        self, names: HostNames, judge: Judge, selection: LiveFilter, growth: Growth, sender: Sender
+    def _explain_drop(
+        self, names: HostNames, judge: Judge, selection: LiveFilter, growth: DroppingFlow, sender: Sender
     ) -> DroppedPacket | None:
         """Explain why a cached flow drops packets, or return None if the drop should not be reported.
 
         A drop is not reported if it cannot be traced, does not match the query, or is a flood with no other
         port to go to. A drop is also omitted if the flows have changed and now forward the packet.
         """
-        traced = self._traced(growth)
-        if traced is None or traced.outputs or traced.forks or is_for_no_other(traced, sender.port):
+        traced = self._trace_flow(growth)
+        if (
+            traced is None
+            or traced.outputs
+            or traced.forks
+            or is_flood_without_receivers(traced, sender.port)
+        ):
             return None
         if traced.steps and traced.steps[-1].table == NAT_FRAGMENTS.id:
             # The table for NAT fragments drops only a redundant copy of a fragment, so no packet is lost.
@@ -178,7 +185,7 @@ class LiveService:
             fields["dl_vlan"] = tag
         if not selection.fits(fields, sender):
             return None
-        walk = _walk(names, traced, growth, sender)
+        walk = _build_walk(names, traced, growth, sender)
         last = walk.ends[0]
         decision = judge.judge(walk, Packet(fields), sender, "", Destination(frozenset(), anything=True))
         hop = judge.hop(walk.steps[last if decision.decided is None else decision.decided])
@@ -190,7 +197,7 @@ class LiveService:
             packets_per_second=round(growth.packets / growth.seconds, 2),
         )  # fmt: skip
 
-    def _traced(self, growth: Growth) -> Traced | None:
+    def _trace_flow(self, growth: DroppingFlow) -> Traced | None:
         try:
             traced = parse_trace(self._appctl("ofproto/trace", growth.kind, growth.flow.key))
         except (UserError, ValueError):
@@ -199,17 +206,17 @@ class LiveService:
         return traced if traced.steps else None
 
 
-def is_for_no_other(traced: Traced, port: int) -> bool:
+def is_flood_without_receivers(traced: Traced, port: int) -> bool:
     """Check whether a broadcast or multicast frame has no port to go to except its ingress port."""
     target = headers(traced.flow).get("dl_dst", "")
     floods = [step.actions for step in traced.steps if step.table == FLOOD.id and step.priority]
-    copies = {int(copy, 0) for actions in floods for copy in _COPY.findall(",".join(actions))}
+    copies = {int(copy, 0) for actions in floods for copy in _FLOOD_PORT.findall(",".join(actions))}
     return bool(floods) and bool(int(target[:2] or "0", 16) & 1) and copies <= {port}
 
 
-def headers_of_drop(growth: Growth, traced: Traced) -> Headers:
+def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
     """Return the headers of dropped packets. A header has a mask if the datapath knows only some bits."""
-    fields = {name: text for name, text in headers(traced.flow).items() if name not in _NOISE}
+    fields = {name: text for name, text in headers(traced.flow).items() if name not in _HIDDEN_FIELDS}
     if growth.kind == "netdev":  # The userspace datapath stores the complete headers of the first packet.
         return fields
     skipped, masks = wildcarded(growth.flow.key), partly_masked(growth.flow.key)
@@ -220,13 +227,13 @@ def headers_of_drop(growth: Growth, traced: Traced) -> Headers:
     }
 
 
-def _walk(names: HostNames, traced: Traced, growth: Growth, sender: Sender) -> Walk:
+def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: Sender) -> Walk:
     """Build the path of a dropped packet from the trace of its cached flow.
 
     Open vSwitch labels the steps that resume after conntrack with the ingress bridge. This function relabels
     them with the bridge of the interface that uses the conntrack zone.
     """
-    zone = _zone(traced.final) or growth.flow.zone
+    zone = _parse_zone(traced.final) or growth.flow.zone
     steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
     zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
     if zone_owner is not None:
@@ -240,14 +247,14 @@ def _walk(names: HostNames, traced: Traced, growth: Growth, sender: Sender) -> W
     return Walk(steps, list(range(-1, last)), ends=[last], zone=zone, mirror_ports=mirror_ports)
 
 
-def _zone(flow: str) -> int:
+def _parse_zone(flow: str) -> int:
     """Return the packet's last conntrack zone from the zone register, or 0 if the register is unset."""
     zone = re.search(rf"(?:^|,){ZONE.field.name}=(0x[0-9a-f]+)", flow)
     return (int(zone[1], 16) & ZONE.mask) >> ZONE.offset if zone else 0
 
 
 @dataclass(frozen=True, slots=True)
-class Growth:
+class DroppingFlow:
     """A cached datapath flow that has dropped new packets.
 
     `packets` is the number of drops in the last `seconds` seconds. `total` is the number of drops since the
@@ -273,7 +280,7 @@ class PreviousDump:
     counts: dict[str, dict[str, tuple[int, int]]] = field(default_factory=dict)
     at: dict[str, float] = field(default_factory=dict)
 
-    def new(self, kind: str, flows: Iterator[Megaflow], now: float) -> list[Growth]:
+    def new(self, kind: str, flows: Iterator[Megaflow], now: float) -> list[DroppingFlow]:
         """Record a dump, and return the flows that have counted new packets since the previous dump.
 
         The result is empty for the first dump.
@@ -291,12 +298,12 @@ class PreviousDump:
             counts[flow.ufid] = flow.packets, total + new_packets
             if new_packets:
                 grown_flows.append(
-                    Growth(kind, flow, new_packets, max(seconds, INTERVAL), total + new_packets)
+                    DroppingFlow(kind, flow, new_packets, max(seconds, POLL_INTERVAL), total + new_packets)
                 )
         self.counts[kind], self.at[kind] = counts, now
         return grown_flows
 
-    def place(self, names: HostNames, growth: Growth, ports: Callable[[], Ports]) -> Sender | None:
+    def place(self, names: HostNames, growth: DroppingFlow, ports: Callable[[], Ports]) -> Sender | None:
         """Return the sender at the ingress port of a cached flow, or None if the port is not managed.
 
         If the port is unknown, the method calls `ports` to read the datapath's ports again.

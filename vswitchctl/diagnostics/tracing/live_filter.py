@@ -5,7 +5,12 @@ from __future__ import annotations
 from ipaddress import IPv4Address, IPv6Address
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, known_of, port_apart
+from vswitchctl.diagnostics.flows.packet_fields import (
+    Headers,
+    compatible,
+    headers_to_known_fields,
+    split_in_port,
+)
 from vswitchctl.diagnostics.flows.would_match import KnownFields, known_fields
 from vswitchctl.diagnostics.tracing.entry import Sender, endpoint_on_other_host, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
@@ -18,7 +23,7 @@ from vswitchctl.pipeline.datapath_text import (
     Ports,
 )
 
-_WORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
+_ETHERTYPE_KEYWORDS = {f.ETH_TYPE_IPV4: "ip", f.ETH_TYPE_IPV6: "ipv6", f.ETH_TYPE_ARP: "arp"}
 _SIDES = ("src", "dst")
 
 
@@ -29,7 +34,7 @@ class LiveFilter:
     """
 
     def __init__(self, names: HostNames, query: LiveQuery) -> None:
-        fields, port = port_apart(query.packet)
+        fields, port = split_in_port(query.packet)
         if port and not query.source:
             raise UserError(
                 "in_port requires a bridge as the source", "specify the bridge as the FROM argument"
@@ -40,10 +45,10 @@ class LiveFilter:
         self._to = None
         if query.to and not self._address:
             self._to = endpoint_on_other_host(names, query.to) or find_sender(names, query.to)
-        self._direct = (
+        self._can_filter_by_port = (
             self._source is not None
             and self._source.bridge != ""
-            and (not self._source.is_end or _crosses_once(names, self._source))
+            and (not self._source.is_end or _keeps_in_port(names, self._source))
         )
 
     @property
@@ -52,7 +57,7 @@ class LiveFilter:
 
         That is possible if the query selects the packets from one port and between two addresses.
         """
-        return self._direct and bool(self._peers())
+        return self._can_filter_by_port and bool(self._address_matches())
 
     def text(self, kind: str, ports: Ports, *, large: bool) -> str:
         """Return the filter for `dpctl/dump-flows filter=`, or '' if no flow can be filtered out.
@@ -61,25 +66,25 @@ class LiveFilter:
         contains the port and the Ethernet type, which are the same for all packets of a flow. It contains
         addresses only if the cache is large.
         """
-        ethernet = self._exact(f.ETH_TYPE)
-        words = [_WORDS[ethernet]] if ethernet in _WORDS else []
-        if self._source is not None and self._direct:
+        ethernet = self._exact_value(f.ETH_TYPE)
+        words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
+        if self._source is not None and self._can_filter_by_port:
             place = (self._source.bridge, self._source.port)
             words += [
                 f"in_port={port}" for (datapath, port), (bridge, _, number) in ports.items()
                 if datapath == kind and (bridge, number) == place
             ]  # fmt: skip
-        return ",".join([*words, *self._peers()] if large else words)
+        return ",".join([*words, *self._address_matches()] if large else words)
 
-    def _exact(self, field: f.Field) -> int | None:
+    def _exact_value(self, field: f.Field) -> int | None:
         """Return the exact value that the query requires for a field, or None if there is no such value."""
         parts = self._known.get(field.header & ~0x1FF, ())
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
-    def _peers(self) -> list[str]:
+    def _address_matches(self) -> list[str]:
         """Return the matches for the source and destination addresses, or [] unless both are known."""
-        ipv4_addresses = self._exact(f.IPV4_SRC), self._exact(f.IPV4_DST)
-        ipv6_addresses = self._exact(f.IPV6_SRC), self._exact(f.IPV6_DST)
+        ipv4_addresses = self._exact_value(f.IPV4_SRC), self._exact_value(f.IPV4_DST)
+        ipv6_addresses = self._exact_value(f.IPV6_SRC), self._exact_value(f.IPV6_DST)
         if None not in ipv4_addresses:
             return [
                 f"nw_{side}={IPv4Address(peer or 0)}"
@@ -97,18 +102,18 @@ class LiveFilter:
 
         `packet` contains the headers, and `entered` is the sender at the packet's ingress port.
         """
-        if not compatible(known_of(packet), self._known):
+        if not compatible(headers_to_known_fields(packet), self._known):
             return False
         if self._source is not None and not _is_from(self._source, packet, entered):
             return False
         destination_field = next((name for name in ("nw_dst", "ipv6_dst", "arp_tpa") if name in packet), "")
         if self._address:
-            return not destination_field or _may_be(packet, destination_field, self._address)
+            return not destination_field or _may_have_value(packet, destination_field, self._address)
         if self._to is not None:
             addresses = [*self._to.addresses(4), *self._to.addresses(6)]
             if destination_field and addresses:
-                return any(_may_be(packet, destination_field, address) for address in addresses)
-            return _may_be(packet, "dl_dst", self._to.mac)
+                return any(_may_have_value(packet, destination_field, address) for address in addresses)
+            return _may_have_value(packet, "dl_dst", self._to.mac)
         return True
 
 
@@ -128,7 +133,7 @@ def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
     return find_entry(names, text, port)
 
 
-def _may_be(packet: Headers, name: str, value: str) -> bool:
+def _may_have_value(packet: Headers, name: str, value: str) -> bool:
     """Check whether a header of a dropped packet may have this value.
 
     The header may be missing, or only partly known.
@@ -137,7 +142,7 @@ def _may_be(packet: Headers, name: str, value: str) -> bool:
         return True
     if (":" in value) != (":" in packet[name]):
         return False
-    return compatible(known_of({name: packet[name]}), known_of({name: value}))
+    return compatible(headers_to_known_fields({name: packet[name]}), headers_to_known_fields({name: value}))
 
 
 def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
@@ -146,17 +151,19 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     The packet must have entered through the source's port. If it arrived over a link instead, it must have
     one of the source's addresses.
     """
-    has_its_mac = _may_be(packet, "dl_src", source.mac) if source.is_end else True
+    has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
         return has_its_mac or not source.via
     if not source.is_end or entered.is_end or entered.topology.name != source.topology.name:
         return False
     addresses = [*source.addresses(4), *source.addresses(6)]
     names = [name for name in ("nw_src", "ipv6_src") if name in packet]
-    return has_its_mac or any(_may_be(packet, name, address) for name in names for address in addresses)
+    return has_its_mac or any(
+        _may_have_value(packet, name, address) for name in names for address in addresses
+    )
 
 
-def _crosses_once(names: HostNames, source: Sender) -> bool:
+def _keeps_in_port(names: HostNames, source: Sender) -> bool:
     """Check whether the source's packets keep their datapath `in_port` on the whole path.
 
     The `in_port` stays the same if the links between the bridges are patch ports.

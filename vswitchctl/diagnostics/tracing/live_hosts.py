@@ -11,7 +11,7 @@ from typing import Final
 import httpx
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import error_in, error_of
+from vswitchctl.cluster.api_errors import error_from_problem, error_from_response
 from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.document.placement import is_switch, placement
@@ -51,7 +51,7 @@ def remote_batches(host: str, response: httpx.Response) -> Batches:
     if response.is_error:
         with closing(response):
             response.read()
-            raise error_of(response)
+            raise error_from_response(response)
     return _read_lines(host, response)
 
 
@@ -59,20 +59,20 @@ def _read_lines(host: str, response: httpx.Response) -> Batches:
     with closing(response):
         try:
             for line in response.iter_lines():
-                yield (_parse(host, line),) if line else ()
+                yield (_parse_dropped_packet(host, line),) if line else ()
         except httpx.TransportError as error:
             raise Unreachable(f"host '{host}' stopped reporting its dropped packets: {error}") from error
 
 
-def _parse(host: str, line: str) -> DroppedPacket:
+def _parse_dropped_packet(host: str, line: str) -> DroppedPacket:
     try:
         return DroppedPacket.model_validate_json(line)
     except ValidationError:
-        error = error_in(Problem.model_validate_json(line))
+        error = error_from_problem(Problem.model_validate_json(line))
         raise type(error)(f"on host '{host}': {error.message}", error.remedy) from None
 
 
-def merged(streams: Mapping[str, Batches], count: int | None) -> Batches:
+def merge_streams(streams: Mapping[str, Batches], count: int | None) -> Batches:
     """Yield the dropped packets of all hosts as they arrive, and stop after `count` of them."""
     arrivals: queue.Queue[tuple[DroppedPacket, ...] | VswitchctlError | None] = queue.Queue()
     stop = threading.Event()

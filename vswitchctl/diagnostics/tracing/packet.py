@@ -5,27 +5,27 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_interface, ip_network
 
-from vswitchctl.diagnostics.flows.packet_fields import Headers, of_version, protocol_word
+from vswitchctl.diagnostics.flows.packet_fields import Headers, keyword_for_ip_version, protocol_word
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.errors import UserError
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.fields import FIELDS
 from vswitchctl.topology.queries.dhcp import addresses_of_service
-from vswitchctl.topology.queries.nat import outer_owner, sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_owner
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
-UNKNOWN_TYPE = "0x88b5"
+EXPERIMENTAL_ETHERTYPE = "0x88b5"
 """IEEE 802 reserves this EtherType for experiments, and no flow matches on it."""
 
-OUTSIDE = "00:00:5e:00:53:01"
+OUTSIDE_MAC = "00:00:5e:00:53:01"
 """A packet from outside the topology has this source MAC address by default.
 
 RFC 7042 section 2.1.1 reserves the address for documentation.
 """
 
-UNDECLARED = "00:00:5e:00:53:02"
+UNDECLARED_HOST_MAC = "00:00:5e:00:53:02"
 """This MAC address stands for a host in the source's subnet that the topology does not declare."""
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
@@ -93,10 +93,10 @@ class Packet:
         replace the ports.
         """
         fields = self.fields
-        protocol = next((number for word, number in _NUMBERS.items() if word in fields), None)
+        protocol = next((number for word, number in _PROTOCOL_NUMBERS.items() if word in fields), None)
         if protocol is None:
             return None
-        word = _PORTS.get(protocol)
+        word = _PORT_PROTOCOLS.get(protocol)
         ports = [fields.get(f"{word}_{side}", "0") for side in ("src", "dst")] if word else ["0", "0"]
         if word is None:
             ports = [fields.get(f"{_ICMP[protocol]}_{part}", "0") for part in ("type", "code")]
@@ -104,11 +104,11 @@ class Packet:
         return protocol, source, fields.get("nw_dst") or fields.get("ipv6_dst", ""), ports[0], ports[1]
 
 
-_NUMBERS = {
+_PROTOCOL_NUMBERS = {
     "icmp": "1", "icmp6": "58", "tcp": "6", "tcp6": "6", "udp": "17", "udp6": "17", "sctp": "132",
     "sctp6": "132",
 }  # fmt: skip
-_PORTS = {"6": "tcp", "17": "udp", "132": "sctp"}
+_PORT_PROTOCOLS = {"6": "tcp", "17": "udp", "132": "sctp"}
 _ICMP = {"1": "icmp", "58": "icmpv6"}
 
 
@@ -156,7 +156,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     """Return the MAC address of the next hop, which is the destination or the network's gateway."""
     topology, network = source.topology, source.network
     translated = address and outer_owner(topology, address) is not None
-    if translated and network in sharing_routers(topology):
+    if translated and network in group_routers_by_outside_network(topology):
         return topology.gateway_mac(network)
     local = address and any(
         ip_address(address) in ip_interface(own_address).network for own_address in source.own
@@ -172,7 +172,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
                 ),
             )
         if exits_to_undeclared(source):
-            return UNDECLARED
+            return UNDECLARED_HOST_MAC
         raise UserError(
             f"no declared endpoint in network {network} has the address {address}",
             "specify the destination MAC address with --packet dl_dst=MAC",
@@ -198,7 +198,7 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
     return to.mac
 
 
-def answer_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
+def reply_destination_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
     """Return the destination MAC address that the endpoint `to` uses for its reply to `address`."""
     if source.is_end:
         return next_mac(to, address, source)
@@ -207,7 +207,7 @@ def answer_mac(to: Sender, address: str, source: Sender, request: Packet) -> str
     ):
         return next_mac(to, address, None)
     # ARP would resolve the address to the source MAC address of the request.
-    return request.fields.get("dl_src", OUTSIDE)
+    return request.fields.get("dl_src", OUTSIDE_MAC)
 
 
 def first_packet(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Packet:
@@ -216,25 +216,25 @@ def first_packet(request: TraceRequest, headers: Headers, source: Sender, to: Se
     `headers` contains the headers that the user has set. `to` is None if the destination is not a known
     endpoint.
     """
-    fields = _first(request, headers, source, to)
-    return Packet({name: fields[name] for name in sorted(fields, key=_rank)}, size=request.size)
+    fields = _build_headers(request, headers, source, to)
+    return Packet({name: fields[name] for name in sorted(fields, key=_header_order)}, size=request.size)
 
 
-def _rank(name: str) -> int:
+def _header_order(name: str) -> int:
     """Return the sort key that puts header fields in the order in which they occur in a packet."""
     return FIELDS[name].order if name in FIELDS else 0
 
 
-def _first(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
     if not source.is_end:
-        return _from_outside(request, headers, source, to)
+        return _build_outside_headers(request, headers, source, to)
     if request.protocol == "any" or (protocol_word(headers) in ("", "arp") and "dl_type" in headers):
-        return _frame(request, headers, source, to)
+        return _build_frame_headers(request, headers, source, to)
     if protocol_word(headers) == "arp":
         sender = {"arp_sha": headers.get("dl_src", source.mac)} if "arp_spa" in headers else {}
         return {"dl_src": source.mac, "dl_dst": BROADCAST} | sender | headers
-    version, addresses, peer = _addresses(request, headers, source, to)
-    fields = _ip(request, headers, version, {"src": addresses, "dst": peer})
+    version, addresses, peer = _choose_addresses(request, headers, source, to)
+    fields = _build_ip_headers(request, headers, version, {"src": addresses, "dst": peer})
     fields["dl_src"] = source.mac
     if "dl_dst" not in headers:
         fields["dl_dst"] = next_mac(source, peer, to)
@@ -246,14 +246,16 @@ def _without_ip(headers: Headers) -> Headers:
     return {name: value for name, value in headers.items() if name not in ("ip", "ipv6")}
 
 
-def _frame(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+def _build_frame_headers(
+    request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
+) -> Headers:
     if to is None and "dl_dst" not in headers:
         headers = headers | {"dl_dst": next_mac(source, request.to or "", None)}
     mac = to.mac if to is not None and to.is_end else ""
-    return {"dl_type": UNKNOWN_TYPE, "dl_src": source.mac, "dl_dst": mac} | headers
+    return {"dl_type": EXPERIMENTAL_ETHERTYPE, "dl_src": source.mac, "dl_dst": mac} | headers
 
 
-def _ip(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
+def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
     """Build the IP and transport headers for the protocol in `headers`, or else in `request`.
 
     `ends` maps 'src' and 'dst' to the IP addresses.
@@ -261,12 +263,12 @@ def _ip(request: TraceRequest, headers: Headers, version: int, ends: dict[str, s
     kind = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
     if word in ("", "ip", "ipv6"):
-        word = of_version("ip" if "nw_proto" in headers else request.protocol, version)
+        word = keyword_for_ip_version("ip" if "nw_proto" in headers else request.protocol, version)
     fields = {word: "", "nw_ttl": TTL, **{f"{kind}_{end}": text for end, text in ends.items()}}
     if word in _ECHO:
         fields |= _ECHO[word]
     protocol = word.removesuffix("6")
-    if protocol in _PORTS.values():
+    if protocol in _PORT_PROTOCOLS.values():
         port = None if request.port is None else str(request.port)
         port = headers.get(f"{protocol}_dst", port)
         if port is None:
@@ -281,11 +283,11 @@ def _ip(request: TraceRequest, headers: Headers, version: int, ends: dict[str, s
 _ECHO = {"icmp": {"icmp_type": "8"}, "icmp6": {"icmpv6_type": "128"}}
 
 
-def _addresses(
+def _choose_addresses(
     request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
 ) -> tuple[int, str, str]:
     """Choose the IP version, the source address and the destination address of the packet."""
-    family = request.version or _version(headers)
+    family = request.version or _infer_ip_version(headers)
     for version, kind in ((4, "nw"), (6, "ipv6")):
         if family not in (None, version):
             continue
@@ -307,7 +309,7 @@ def _addresses(
     )
 
 
-def _version(headers: Headers) -> int | None:
+def _infer_ip_version(headers: Headers) -> int | None:
     """Return the IP version that the headers imply, or None if they imply no version."""
     word = protocol_word(headers)
     if word.endswith("6") or {"ipv6_src", "ipv6_dst"} & headers.keys():
@@ -323,11 +325,13 @@ def address_of(text: str | None) -> str:
         return ""
 
 
-def _from_outside(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Headers:
+def _build_outside_headers(
+    request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
+) -> Headers:
     """Build the headers of a packet whose source has no declared address, such as an uplink."""
-    fields = {"dl_src": OUTSIDE}
+    fields = {"dl_src": OUTSIDE_MAC}
     if "dl_type" not in headers and protocol_word(headers) != "arp":
-        version = request.version or _version(headers) or 4
+        version = request.version or _infer_ip_version(headers) or 4
         kind = "nw" if version == 4 else "ipv6"
         addresses = to.addresses(version) if to is not None else []
         peer = headers.get(f"{kind}_dst") or address_of(request.to) or next(iter(addresses), "")
@@ -341,16 +345,16 @@ def _from_outside(request: TraceRequest, headers: Headers, source: Sender, to: S
                 "the packet needs a destination IP address",
                 "specify a destination endpoint that has an IP address, or set ip_dst in --packet",
             )
-        fields |= _ip(request, headers, version, {"src": headers[f"{kind}_src"], "dst": peer})
+        fields |= _build_ip_headers(request, headers, version, {"src": headers[f"{kind}_src"], "dst": peer})
         headers = _without_ip(headers)
     translated = outer_owner(source.topology, fields.get("nw_dst", "::")) is not None
-    tag = {} if "dl_vlan" in headers else _tag(source, to, translated)
+    tag = {} if "dl_vlan" in headers else _ingress_vlan_header(source, to, translated)
     if "dl_dst" not in headers:
-        fields["dl_dst"] = _entry_mac(in_network(source, tag | headers), to)
+        fields["dl_dst"] = _entry_mac(with_vlan_network(source, tag | headers), to)
     return fields | tag | headers
 
 
-def in_network(source: Sender, headers: Headers) -> Sender:
+def with_vlan_network(source: Sender, headers: Headers) -> Sender:
     """Return the sender with its network set from the packet's VLAN tag, if it is a trunk uplink."""
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
@@ -358,13 +362,17 @@ def in_network(source: Sender, headers: Headers) -> Sender:
     return replace(source, inside=networks[0]) if networks else source
 
 
-def _tag(source: Sender, to: Sender | None, translated: bool) -> Headers:
+def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) -> Headers:
     """Return the VLAN header that a packet for the endpoint `to` needs at its ingress port.
 
     `translated` is true if the packet is sent to an outside NAT address of a router.
     """
     node = source.topology.nodes.get(source.end)
-    outer = sharing_routers(source.topology).keys() & node.trunk.keys() if isinstance(node, Uplink) else ()
+    outer = (
+        group_routers_by_outside_network(source.topology).keys() & node.trunk.keys()
+        if isinstance(node, Uplink)
+        else ()
+    )
     if isinstance(node, Uplink) and translated and outer:
         return {"dl_vlan": str(node.trunk[min(outer)])}
     if isinstance(node, Uplink) and to is not None and to.network in node.trunk:
@@ -388,7 +396,7 @@ def _entry_mac(source: Sender, to: Sender | None) -> str:
     The address belongs to the gateway if the packet must be routed, and otherwise to the endpoint `to`.
     """
     topology, network = source.topology, source.network
-    if network in sharing_routers(topology) and (to is None or to.network != network):
+    if network in group_routers_by_outside_network(topology) and (to is None or to.network != network):
         return topology.gateway_mac(network)
     if to is not None and (to.network == network or network not in router_of(topology)):
         return to.mac

@@ -15,17 +15,21 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, look_up, original_fields
+from vswitchctl.diagnostics.tracing.connection_state import (
+    GivenConnection,
+    look_up_connection,
+    original_fields,
+)
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED, REPLY, UNTRACKED
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.translations import (
     TRANSLATED_FIELDS,
     TRANSLATED_TABLES,
     Translation,
+    apply_translation,
     entry_translation,
     flow_translation,
     reply_translation,
-    translated,
 )
 from vswitchctl.diagnostics.tracing.unresolved import holder_macs, is_unresolved_neighbour, unresolved_address
 from vswitchctl.diagnostics.tracing.walk import ConntrackLookup, Crossing, Exit, Walk
@@ -37,7 +41,7 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, TOO_LARGE
 from vswitchctl.pipeline.tables import FLOATING_KNOWN, L2_LOOKUP, NAT_FRAGMENTS, NEXT_HOP_KNOWN
 from vswitchctl.pipeline.trace_text import (
     Fork,
-    Measured,
+    LengthCheck,
     Output,
     Traced,
     TraceStep,
@@ -100,7 +104,7 @@ class TraceCutOff(UserError):
         )
 
 
-class _Todo(NamedTuple):
+class _PendingTrace(NamedTuple):
     bridge: str
     flow: str
     table: int | None
@@ -130,12 +134,12 @@ class Walker:
         self._appctl = appctl
         self._names = names
         self._packet = packet
-        self._remembered = remembered
+        self._zone_states = remembered
         self._told = told
         self._cross = cross
         self._translations = translations
         self._walk = Walk()
-        self._todo: deque[_Todo] = deque()
+        self._pending: deque[_PendingTrace] = deque()
         self._untranslated: tuple[str, Exit, dict[str, str]] | None = None
 
     def from_port(self, bridge: str, port: int) -> Walk:
@@ -158,20 +162,20 @@ class Walker:
         The generator yields each trace command, and the caller sends back the output.
         """
         fields = {**self._packet.fields, "in_port": str(port)}
-        self._todo.append(_Todo(bridge, flow_text(fields), None, -1))
+        self._pending.append(_PendingTrace(bridge, flow_text(fields), None, -1))
         traces = 0
         # The number of known ports grows when the packet reaches another host.
-        while self._todo and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
+        while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
             traces += 1
-            todo = self._todo.popleft()
-            self._require_near(todo.bridge)
-            self._take(todo, (yield _command(todo)))
-        self._walk.is_cut_off = bool(self._todo)
+            todo = self._pending.popleft()
+            self._reject_remote_switch(todo.bridge)
+            self._process_trace(todo, (yield _build_trace_command(todo)))
+        self._walk.is_cut_off = bool(self._pending)
         if self._untranslated is not None:
             self._walk.arrive(*self._untranslated)
         return self._walk
 
-    def _require_near(self, bridge: str) -> None:
+    def _reject_remote_switch(self, bridge: str) -> None:
         spec = self._names.bridges.get(bridge)
         if spec is not None and spec.far:
             raise UserError(
@@ -182,7 +186,7 @@ class Walker:
                 f"on the remote switch, run: ovs-appctl ofproto/trace {bridge} ...",
             )
 
-    def _take(self, todo: _Todo, text: str) -> None:
+    def _process_trace(self, todo: _PendingTrace, text: str) -> None:
         try:
             traced = parse_trace(text)
         except ValueError as error:
@@ -196,15 +200,15 @@ class Walker:
         if todo.crossing is not None:
             self._walk.crossings[offset] = todo.crossing
         if traced.measured is not None:
-            self._add(traced.steps[: traced.measured.step + 1], todo.after)
-            self._measure(traced, traced.measured, todo.bridge, offset)
+            self._append_steps(traced.steps[: traced.measured.step + 1], todo.after)
+            self._resume_after_mtu_check(traced, traced.measured, todo.bridge, offset)
             return
-        self._add(traced.steps, todo.after)
+        self._append_steps(traced.steps, todo.after)
         for fork in traced.forks:
             self._resume(fork, offset)
         if any(is_unresolved_neighbour(self._walk, step) for step in range(offset, len(self._walk.steps))):
             self._walk.unresolved.append(f"neighbour {self._packet.fields['nw_dst']}")
-        continues = [self._leave(output, traced, offset) for output in traced.outputs]
+        continues = [self._follow_output(output, traced, offset) for output in traced.outputs]
         if traced.steps and traced.steps[-1].table == NEXT_HOP_KNOWN.id:
             continues.append(self._to_unresolved_next_hop(traced))
         if traced.steps and (traced.steps[-1].bridge, traced.steps[-1].table) == (
@@ -237,7 +241,7 @@ class Walker:
         macs = holder_macs(self._names, self._walk, last, address) if cookies.is_ours(step.cookie) else []
         for mac in macs:
             flow = flow_text({**fields, "in_port": "0", "dl_dst": mac})
-            self._todo.append(_Todo(step.bridge, flow, L2_LOOKUP.id, last))
+            self._pending.append(_PendingTrace(step.bridge, flow, L2_LOOKUP.id, last))
         if macs:
             self._walk.unresolved.append(f"virtual IP {address}")
         return bool(macs)
@@ -246,7 +250,9 @@ class Walker:
         destination = fields.get("nw_dst") or fields.get("ipv6_dst", "")
         return Exit(bridge, port, step, self._walk.register(NETWORK, step), destination)
 
-    def _measure(self, traced: Traced, measured: Measured, bridge: str, offset: int) -> None:
+    def _resume_after_mtu_check(
+        self, traced: Traced, measured: LengthCheck, bridge: str, offset: int
+    ) -> None:
         """Continue the trace after the MTU check (check_pkt_larger), using the packet's size."""
         fields = headers(traced.final, registers=True)
         port = re.search(r"in_port=(\d+)", traced.final)
@@ -256,15 +262,15 @@ class Walker:
             "in_port": port[1] if port else "0",
             TOO_LARGE.field.name: hex(bits | TOO_LARGE.mask if large else bits & ~TOO_LARGE.mask),
         }
-        self._todo.append(_Todo(bridge, flow_text(fields), measured.table, offset + measured.step))
+        self._pending.append(_PendingTrace(bridge, flow_text(fields), measured.table, offset + measured.step))
 
-    def _add(self, steps: Sequence[TraceStep], after: int) -> None:
+    def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
         """Append consecutive steps to the path. The first new step follows the step with index `after`."""
         for number, step in enumerate(steps):
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
 
-    def _leave(self, output: Output, traced: Traced, offset: int) -> bool:
+    def _follow_output(self, output: Output, traced: Traced, offset: int) -> bool:
         """Follow the packet out of a port. Return False if nothing is connected to the port."""
         port = output.bridge, output.port
         self._walk.outputs[offset + output.step] = output
@@ -278,7 +284,7 @@ class Walker:
             end, self._names = remote_bridge, self._cross(remote_bridge)
         fields = headers(traced.final)
         exit_ = self._exit(output.bridge, output.port, offset + output.step, fields)
-        if self._over_lan(output, end, fields, exit_):
+        if self._cross_lan(output, end, fields, exit_):
             return True
         if end not in self._names.bridges:
             self._walk.arrive(end, exit_, fields)
@@ -289,10 +295,12 @@ class Walker:
             fields = {**fields, "in_port": str(peer), "vlan_tci": hex(vid)}
             if remote_bridge is not None:
                 fields["tun_id"] = hex(output.vni)
-            self._todo.append(_Todo(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer)))
+            self._pending.append(
+                _PendingTrace(end, flow_text(fields), None, exit_.step, Crossing(exit_, end, peer))
+            )
         return True
 
-    def _over_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
+    def _cross_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
         """Continue the trace at the uplinks through which other hosts receive a frame from the LAN.
 
         Return False if the frame may go to devices outside the topology.
@@ -313,7 +321,9 @@ class Walker:
                 tag = hex(VID_PRESENT | output.vid if output.vid is not None else 0)
                 flow = flow_text({**fields, "in_port": str(port), "vlan_tci": tag})
                 crossing = Crossing(exit_, bridge, port)
-                self._todo.append(_Todo(bridge, flow, None, exit_.step, crossing, bool(translators)))
+                self._pending.append(
+                    _PendingTrace(bridge, flow, None, exit_.step, crossing, bool(translators))
+                )
         return has_receiver and not int(mac[:2], 16) & 1
 
     def _across(self, output: Output, end: str) -> int | None:
@@ -349,13 +359,15 @@ class Walker:
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:
                 self._walk.translations.append(translation._replace(step=offset + fork.step))
-                fields = translated(fields, translation)
-                self._packet = replace(self._packet, fields=translated(self._packet.fields, translation))
+                fields = apply_translation(fields, translation)
+                self._packet = replace(
+                    self._packet, fields=apply_translation(self._packet.fields, translation)
+                )
                 tracked["ct_state"] += f"|{translation.side[0]}nat"
         if lookup.state != UNTRACKED and (connection := self._packet.connection) is not None:
             tracked |= original_fields(connection, self._told, lookup.state)
         flow = f"{flow_text(fields)},{flow_text(tracked)}"
-        self._todo.append(_Todo(fork.bridge, flow, fork.table, offset + fork.step))
+        self._pending.append(_PendingTrace(fork.bridge, flow, fork.table, offset + fork.step))
 
     def _translation(self, fork: Fork, zone: int, fields: dict[str, str], offset: int) -> Translation | None:
         """Return the NAT translation that applies to the packet, or None.
@@ -364,7 +376,7 @@ class Walker:
         """
         if (reply := reply_translation(self._translations, fields, zone)) is not None:
             return reply
-        entries = () if self._translations else self._dumped(fork, zone)
+        entries = () if self._translations else self._dump_conntrack(fork, zone)
         existing_translations = (entry_translation(line, fields, zone) for line in entries)
         new_translation = flow_translation(self._walk.steps[offset + fork.step].actions, fields, zone)
         return next(filter(None, existing_translations), new_translation)
@@ -377,11 +389,11 @@ class Walker:
         connection = self._packet.connection
         if connection is None:
             return ConntrackLookup(zone, UNTRACKED, 0, known=False)
-        if zone in self._remembered:
-            return ConntrackLookup(zone, *self._remembered[zone], known=False)
-        return look_up(connection, self._told, zone, lambda: self._dumped(fork, zone))
+        if zone in self._zone_states:
+            return ConntrackLookup(zone, *self._zone_states[zone], known=False)
+        return look_up_connection(connection, self._told, zone, lambda: self._dump_conntrack(fork, zone))
 
-    def _dumped(self, fork: Fork, zone: int) -> list[str]:
+    def _dump_conntrack(self, fork: Fork, zone: int) -> list[str]:
         """Return the lines that dpctl/dump-conntrack prints for a zone."""
         if fork.bridge not in self._names.bridges:
             return []
@@ -390,7 +402,7 @@ class Walker:
         return dump.splitlines()
 
 
-def _command(todo: _Todo) -> Command:
+def _build_trace_command(todo: _PendingTrace) -> Command:
     if todo.table is None:
         return "ofproto/trace", todo.bridge, todo.flow
     return "ofproto/trace-packet-out", todo.bridge, todo.flow, f"resubmit(,{todo.table})"

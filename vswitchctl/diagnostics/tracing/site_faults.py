@@ -7,17 +7,17 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
-from vswitchctl.cluster.peers import AT_ONCE, Peers
+from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS, Peers
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.health import Blockage, Health, HealthView, ReadHealth
 from vswitchctl.time_scale import scaled
 
 HEALTH_TIMEOUT: Final = scaled(5.0)
 """A host that does not report its health within this many seconds counts as down."""
 
-_QUESTION: Final = Question("/api/v1/health", (("faults", "true"),), seconds=HEALTH_TIMEOUT)
+_HEALTH_REQUEST: Final = PeerRequest("/api/v1/health", (("faults", "true"),), seconds=HEALTH_TIMEOUT)
 
 
 class HostDown(Unreachable):
@@ -99,7 +99,7 @@ class SiteFaults:
 
     def read_all(self, hosts: Iterable[str]) -> None:
         """Read the faults of the given hosts concurrently."""
-        with ThreadPoolExecutor(AT_ONCE) as threads:
+        with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
             list(threads.map(self.of, set(hosts) - self._faults.keys()))
 
     def require_running(self, host: str) -> None:
@@ -114,7 +114,10 @@ class SiteFaults:
         if self._peers is None:
             return ()
         try:
-            return [HealthView.model_validate_json(line) for line in self._peers.ask(host, _QUESTION).lines()]
+            return [
+                HealthView.model_validate_json(line)
+                for line in self._peers.ask(host, _HEALTH_REQUEST).lines()
+            ]
         except UserError:  # An older release lacks the health API, so the host's faults are unknown.
             return ()
         except Unreachable as error:

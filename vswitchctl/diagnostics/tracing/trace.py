@@ -9,10 +9,10 @@ from ipaddress import ip_address, ip_interface
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.flows.packet_fields import Headers, headers_of, protocol_word
+from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers, protocol_word
 from vswitchctl.diagnostics.flows.service import FlowService
-from vswitchctl.diagnostics.tracing.bridge_firewall import with_remark
-from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, state_of
+from vswitchctl.diagnostics.tracing.bridge_firewall import add_firewall_warning
+from vswitchctl.diagnostics.tracing.connection_state import GivenConnection, normalise_ct_state
 from vswitchctl.diagnostics.tracing.conntrack_entries import ESTABLISHED
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.feature_hooks import (
@@ -22,20 +22,20 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Losses, fault_view
 from vswitchctl.diagnostics.tracing.packet import (
-    UNDECLARED,
+    UNDECLARED_HOST_MAC,
     Packet,
     address_of,
-    answer_mac,
     exits_to_undeclared,
     first_packet,
     group_mac,
-    in_network,
+    reply_destination_mac,
+    with_vlan_network,
 )
 from vswitchctl.diagnostics.tracing.path import Appctl, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import HostDown, SiteFaults
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
-from vswitchctl.diagnostics.tracing.stages.summary import stages_of
+from vswitchctl.diagnostics.tracing.stages.summary import build_stages
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
@@ -48,7 +48,7 @@ from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.queries.nat import behind
+from vswitchctl.topology.queries.nat import find_nat_target
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
@@ -77,7 +77,7 @@ class TraceService:
         self._loop = loop
         self._appctl = appctl
         self._peers = peers
-        self._whole = whole
+        self._read_all_topologies = whole
         self._health = health
 
     def trace(self, request: TraceRequest) -> TraceView:
@@ -87,44 +87,52 @@ class TraceService:
         """
         owners = self._loop.snapshot().last_pass.desired.cookies
         faults = SiteFaults(self._loop.host, self._health, self._peers)
-        hosts = Hosts(self._flows.names(), owners, self._appctl, self._peers, self._whole, faults)
-        headers = headers_of(request.packet)
+        hosts = Hosts(
+            self._flows.names(), owners, self._appctl, self._peers, self._read_all_topologies, faults
+        )
+        headers = parse_headers(request.packet)
         hosts.read_faults(*(text for text in (request.source, request.to) if text and not address_of(text)))
         hosts.meet(request.source)
-        source = in_network(find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers)
-        _refuse_long(source, request.size)
+        source = with_vlan_network(
+            find_entry(hosts.names, request.source, headers.pop("in_port", "")), headers
+        )
+        _check_source_mtu(source, request.size)
         for service in _services() if source.is_end else ():
             request, headers = service.complete_request(request, headers, source.mac)
-        to = _destination(hosts, source, request, headers)
-        holders = _holders(hosts, source, request.to)
+        to = _find_destination(hosts, source, request, headers)
+        holders = _find_virtual_ip_holders(hosts, source, request.to)
         to = None if holders else to
         packet = first_packet(request, headers, source, to)
         if request.to is not None and to is not None and source.via and source.via == to.via:
-            return with_remark(_not_ours(source, to, packet), source, to, self._loop.host)
-        goal = Destination(frozenset(), anything=True) if request.to is None else _goal(source, to)
+            return add_firewall_warning(
+                _describe_linux_bridge_delivery(source, to, packet), source, to, self._loop.host
+            )
+        goal = Destination(frozenset(), anything=True) if request.to is None else _build_goal(source, to)
         if holders:
             goal = Destination(holders, end=True, floating=request.to or "")
         is_group = bool(group_mac(source, address_of(request.to)))
         if is_group:
             goal = Destination(frozenset(), anything=True)
         name = request.to or "" if to is None else to.end
-        forth, walk = _way(hosts, packet, source, name, goal, told=_told(request, packet))
+        forth, walk = _trace_direction(
+            hosts, packet, source, name, goal, told=_parse_given_connection(request, packet)
+        )
         for service in _services():
             if forth.verdict == "delivered" and forth.reached == (service.endpoint(source.network),):
-                return _served(service, hosts, packet, source, name, forth, walk)
-        if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED:
-            forth = _to_undeclared(forth, source, name)
+                return _trace_service_reply(service, hosts, packet, source, name, forth, walk)
+        if forth.verdict == "delivered" and packet.fields.get("dl_dst") == UNDECLARED_HOST_MAC:
+            forth = _describe_undeclared_destination(forth, source, name)
         if (goal.anything and not is_group) or goal.floating or _outer_endpoint(walk, source, name):
-            to = _end_at(hosts.names, source, walk, to)
+            to = _find_receiver(hosts.names, source, walk, to)
         if forth.verdict != "delivered" or to is None or not packet.has_answer:
             delivered = forth.verdict in ("delivered", "answered")
             view = TraceView(
                 source=source.end, to=name, sentence=forth.sentence, delivered=delivered, forth=forth
             )
-            return with_remark(view, source, to, self._loop.host)
-        reply = _back(hosts, packet, source, to, walk)
+            return add_firewall_warning(view, source, to, self._loop.host)
+        reply = _trace_reply(hosts, packet, source, to, walk)
         view = _with_reply(source, to.end, forth, reply)
-        return with_remark(view, source, to, self._loop.host)
+        return add_firewall_warning(view, source, to, self._loop.host)
 
 
 def _with_reply(source: Sender, to: str, forth: Way, reply: Way) -> TraceView:
@@ -142,7 +150,7 @@ def _services() -> list[TracedService]:
     return [service for hooks in load_hooks(TraceHooks).values() for service in hooks.services]
 
 
-def _served(
+def _trace_service_reply(
     service: TracedService, hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk
 ) -> TraceView:
     """Return the result for a packet that the flows deliver to a service of its network."""
@@ -162,11 +170,11 @@ def _served(
     fields = packet.turned(source, "").fields | service.reply_addresses(
         source.topology, source.network, packet.fields
     )
-    reply, _ = _way(hosts, Packet(fields), server, source.end, _goal(server, source), walk)
+    reply, _ = _trace_direction(hosts, Packet(fields), server, source.end, _build_goal(server, source), walk)
     return _with_reply(source, to, forth, reply)
 
 
-def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
+def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -> Way:
     """Reword a trace result to say that the packet leaves the topology for an undeclared address.
 
     The new text does not claim that the destination exists.
@@ -179,7 +187,7 @@ def _to_undeclared(forth: Way, source: Sender, address: str) -> Way:
     return forth.model_copy(update={"sentence": sentence, "unresolved": (address,)})
 
 
-def _refuse_long(source: Sender, size: int) -> None:
+def _check_source_mtu(source: Sender, size: int) -> None:
     """Raise UserError if the packet exceeds the MTU of its source, whose kernel would not send it."""
     interface = source.topology.interface(source.end)
     if interface is not None:
@@ -191,16 +199,16 @@ def _refuse_long(source: Sender, size: int) -> None:
             )
 
 
-def _back(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
+def _trace_reply(hosts: Hosts, packet: Packet, source: Sender, to: Sender, walk: Walk) -> Way:
     if walk.translations:
         packet = replace(packet, fields=walk.arrived.get(to.via or to.end, packet.fields))
     connection = packet.connection
     address = connection[1] if connection is not None else ""
-    answer = packet.turned(to, answer_mac(to, address, source, packet))
-    return _way(hosts, answer, to, source.end, _goal(to, source), walk)[0]
+    answer = packet.turned(to, reply_destination_mac(to, address, source, packet))
+    return _trace_direction(hosts, answer, to, source.end, _build_goal(to, source), walk)[0]
 
 
-def _way(
+def _trace_direction(
     hosts: Hosts,
     packet: Packet,
     source: Sender,
@@ -240,7 +248,9 @@ def _way(
     reached = next((walk.reached[end] for end in arrived if end in goal.wanted), None)
     if decision.loss is not None:
         reached = decision.loss.step
-    shown_steps = walk.way_to(reached) if reached is not None else _to_the_end(walk, decision.decided)
+    shown_steps = (
+        walk.way_to(reached) if reached is not None else _find_deciding_branch(walk, decision.decided)
+    )
     way = Way(
         packet=flow_text(packet.fields),
         bridge=source.bridge,
@@ -255,7 +265,7 @@ def _way(
         ),
         fault=None if decision.loss is None else fault_view(decision.loss.fault),
         unresolved=tuple(dict.fromkeys(walk.unresolved)),
-        stages=stages_of(Context(hosts, judge, source, packet, walk, decision), to, goal, ends),
+        stages=build_stages(Context(hosts, judge, source, packet, walk, decision), to, goal, ends),
     )
     return way, walk
 
@@ -287,13 +297,13 @@ def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
     return ""
 
 
-def _to_the_end(walk: Walk, decided: int | None) -> list[int]:
+def _find_deciding_branch(walk: Walk, decided: int | None) -> list[int]:
     """Return the steps to show for an undelivered packet: the whole branch that contains `decided`."""
     paths = [walk.way_to(end) for end in walk.ends]
     return next((path for path in paths if decided in path), list(range(len(walk.steps))))
 
 
-def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
+def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConnection | None:
     """Return the connection that the request describes, or None if it describes no connection.
 
     Raise UserError if the options are invalid or conflict with each other.
@@ -304,7 +314,7 @@ def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
         )
     opened = None
     if request.connection:
-        opened = Packet(headers_of(request.connection)).connection
+        opened = Packet(parse_headers(request.connection)).connection
         if opened is None:
             raise UserError(
                 (
@@ -316,13 +326,19 @@ def _told(request: TraceRequest, packet: Packet) -> GivenConnection | None:
                     "tcp,ip_src=10.1.0.21,ip_dst=10.1.0.11,tcp_src=40000,tcp_dst=80"
                 ),
             )
-    state = state_of(request.ct_state) if request.ct_state else ESTABLISHED if request.established else ""
+    state = (
+        normalise_ct_state(request.ct_state)
+        if request.ct_state
+        else ESTABLISHED
+        if request.established
+        else ""
+    )
     if not state and opened is None:
         return None
     return GivenConnection(state, opened, packet.is_error)
 
 
-def _end_at(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
+def _find_receiver(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
     """Return the endpoint that received the packet, or None unless there is exactly one receiver.
 
     `otherwise` is the intended receiver. That endpoint is returned if the packet reached its Linux bridge.
@@ -335,7 +351,7 @@ def _end_at(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | No
     return otherwise if otherwise is not None and otherwise.via == end else None
 
 
-def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
+def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
     """Find the destination endpoint by name or by IP address, or return None.
 
     An address is looked up among the NAT addresses and in the networks that the source can reach.
@@ -348,7 +364,7 @@ def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: H
             return None
         hosts.meet(text)
         return find_sender(hosts.names, text)
-    if (inner := _translated(source, address, request, headers)) is not None:
+    if (inner := _find_nat_target(source, address, request, headers)) is not None:
         hosts.meet(inner)
         return find_sender(hosts.names, inner)
     version = ip_address(address).version
@@ -366,15 +382,15 @@ def _destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: H
     return None
 
 
-def _translated(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
+def _find_nat_target(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
     """Return the interface to which a router translates an outside NAT address, or None."""
     protocol = protocol_word(headers) or request.protocol
     port = int(headers.get(f"{protocol}_dst") or request.port or 0)
-    nat_target = behind(source.topology, address, protocol, port)
+    nat_target = find_nat_target(source.topology, address, protocol, port)
     return None if nat_target is None else f"{source.topology.name}/{nat_target.end}"
 
 
-def _holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
+def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
     """Return the endpoints that may hold a virtual IP in another network of the source's router.
 
     An endpoint on a Linux bridge is represented by that bridge.
@@ -399,7 +415,7 @@ def _addresses(texts: Iterable[str], version: int) -> list[str]:
     return [str(address) for address in addresses if address.version == version]
 
 
-def _goal(source: Sender, to: Sender | None) -> Destination:
+def _build_goal(source: Sender, to: Sender | None) -> Destination:
     """Return the places at which a packet counts as delivered.
 
     A packet for an endpoint must reach the endpoint or its Linux bridge. Any other packet must reach an
@@ -421,7 +437,7 @@ def _goal(source: Sender, to: Sender | None) -> Destination:
     return Destination(frozenset(uplinks | linux_bridges))
 
 
-def _not_ours(source: Sender, to: Sender, packet: Packet) -> TraceView:
+def _describe_linux_bridge_delivery(source: Sender, to: Sender, packet: Packet) -> TraceView:
     sentence = (
         f"endpoints {source.end} and {to.end} are both behind Linux bridge {to.via}, which forwards the "
         "packet without Open vSwitch"

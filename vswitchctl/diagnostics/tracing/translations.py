@@ -17,8 +17,10 @@ TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
 
 _NAT = re.compile(r"nat\((src|dst)=([\d.]+)(?:-[\d.]+)?(?::(\d+))?")
 _SIDE = re.compile(r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+)(?:,sport=(\d+),dport=(\d+))?")
-_PORTED = ("tcp", "udp", "sctp")
-TRANSLATED_FIELDS = frozenset(f"{kind}_{side}" for kind in ("nw", *_PORTED) for side in ("src", "dst"))
+_PORT_PROTOCOLS = ("tcp", "udp", "sctp")
+TRANSLATED_FIELDS = frozenset(
+    f"{kind}_{side}" for kind in ("nw", *_PORT_PROTOCOLS) for side in ("src", "dst")
+)
 """NAT may change these header fields."""
 
 
@@ -42,7 +44,7 @@ class Translation(NamedTuple):
         """Return the addresses before and after the translation, with the ports if the port changes."""
         if self.before[1] == self.after[1]:
             return self.before[0], self.after[0]
-        return _joined(*self.before), _joined(*self.after)
+        return _format_address(*self.before), _format_address(*self.after)
 
     @property
     def text(self) -> str:
@@ -51,12 +53,12 @@ class Translation(NamedTuple):
         return f"{'source' if self.side == 'src' else 'destination'} {before} becomes {after}"
 
 
-def _joined(address: str, port: str) -> str:
+def _format_address(address: str, port: str) -> str:
     return f"{address}:{port}" if port else address
 
 
-def _end(fields: dict[str, str], side: str) -> tuple[str, str]:
-    port = next((fields[name] for kind in _PORTED if (name := f"{kind}_{side}") in fields), "")
+def _address_and_port(fields: dict[str, str], side: str) -> tuple[str, str]:
+    port = next((fields[name] for kind in _PORT_PROTOCOLS if (name := f"{kind}_{side}") in fields), "")
     return fields.get(f"nw_{side}", ""), port
 
 
@@ -69,7 +71,7 @@ def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) 
     if nat_action is None:
         return None
     side, address, port = nat_action.groups()
-    before = _end(fields, side)
+    before = _address_and_port(fields, side)
     return Translation(zone, side, before, (address, port or before[1]), is_new=True)
 
 
@@ -80,7 +82,7 @@ def reply_translation(done: Sequence[Translation], fields: dict[str, str], zone:
     """
     for translation in reversed(done):
         side = "dst" if translation.side == "src" else "src"
-        current = _end(fields, side)
+        current = _address_and_port(fields, side)
         if translation.zone == zone and current == translation.after:
             return Translation(zone, side, current, translation.before)
     return None
@@ -91,10 +93,10 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
 
     Return None if the line describes another connection or has no translation.
     """
-    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in _PORTED):
+    if any(f"{kind}_dst" in fields and not line.startswith(f"{kind},") for kind in _PORT_PROTOCOLS):
         return None
     sides = {side: ends for side, *ends in _SIDE.findall(line)}
-    source, destination = _end(fields, "src"), _end(fields, "dst")
+    source, destination = _address_and_port(fields, "src"), _address_and_port(fields, "dst")
     for direction, opposite in (("orig", "reply"), ("reply", "orig")):
         if direction in sides and opposite in sides:
             forward, reverse = sides[direction], sides[opposite]
@@ -108,8 +110,8 @@ def entry_translation(line: str, fields: dict[str, str], zone: int) -> Translati
     return None
 
 
-def translated(fields: dict[str, str], by: Translation) -> dict[str, str]:
+def apply_translation(fields: dict[str, str], by: Translation) -> dict[str, str]:
     """Return the header fields of a packet after a NAT translation."""
     address, port = by.after
-    ports = {f"{kind}_{by.side}": port for kind in _PORTED if port and f"{kind}_{by.side}" in fields}
+    ports = {f"{kind}_{by.side}": port for kind in _PORT_PROTOCOLS if port and f"{kind}_{by.side}" in fields}
     return {**fields, f"nw_{by.side}": address, **ports}

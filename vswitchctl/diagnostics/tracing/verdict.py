@@ -73,13 +73,14 @@ class Judge(FlowOrigins):
         reached_ends = walk.reached.keys()
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
         if reached:
-            target = _spoken(reached) if goal.anything or goal.floating else to
-            sentence = f"{end_words(source.end)} reaches {target}"
+            target = _format_endpoints(reached) if goal.anything or goal.floating else to
+            sentence = f"{describe_endpoint(source.end)} reaches {target}"
             if goal.floating and walk.unresolved:
                 sentence = f"{source.end} can reach {' or '.join(sorted(reached))}"
             elif goal.floating:
                 sentence = (
-                    f"the packet from {end_words(source.end)} reaches endpoint {target}, and that endpoint "
+                    f"the packet from {describe_endpoint(source.end)} reaches "
+                    f"endpoint {target}, and that endpoint "
                     f"currently has virtual IP {goal.floating}"
                 )
             return self._allowed(walk, walk.reached[min(reached)], sentence)
@@ -94,14 +95,14 @@ class Judge(FlowOrigins):
             f"destination {to} is in {goal.apart}, and no route leads to that network: " if goal.apart else ""
         )
         if walk.ends:
-            last = max(walk.ends, key=lambda number: _weight(walk.steps[number]))
+            last = max(walk.ends, key=lambda number: _rank_drop(walk.steps[number]))
             bridge = walk.steps[last].bridge
             if bridge not in self.names.bridges:
                 sentence = f"dropped on bridge {bridge}, which vswitchctl does not manage"
                 return Decision("dropped", sentence, last, reason="vswitchctl does not manage this bridge")
             decision = self._ended(walk, last, packet, source)
             return decision._replace(sentence=prefix + decision.sentence)
-        receivers = ", ".join(map(end_words, sorted(walk.reached)))
+        receivers = ", ".join(map(describe_endpoint, sorted(walk.reached)))
         sentence = (
             f"the packet goes to {receivers} instead of {to}"
             if receivers
@@ -198,19 +199,19 @@ def with_unresolved(sentence: str, walk: Walk) -> str:
     return "; ".join([sentence, *notes])
 
 
-def end_words(end: str) -> str:
+def describe_endpoint(end: str) -> str:
     """Return the name of an endpoint, or a description if the endpoint is a network's service."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
 
 
-def _spoken(ends: Set[str]) -> str:
-    names = [end_words(end) for end in sorted(ends)]
+def _format_endpoints(ends: Set[str]) -> str:
+    names = [describe_endpoint(end) for end in sorted(ends)]
     suffix = f" and {len(names) - MAX_NAMED_ENDPOINTS} more" if len(names) > MAX_NAMED_ENDPOINTS else ""
     return ", ".join(names[:MAX_NAMED_ENDPOINTS]) + suffix
 
 
-def _weight(step: TraceStep) -> int:
+def _rank_drop(step: TraceStep) -> int:
     """Rank a drop, so that the verdict can report the most relevant of several drops.
 
     A drop in a policy table ranks above a failed lookup. Otherwise, the later table ranks higher.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.vm_references import named_ends
 
 
@@ -36,5 +36,8 @@ def unknown_vm(intent: Intent, text: str) -> NotFound | None:
         return None
     members = (member for stored in with_network for member in stored.members if member.network == network)
     names = sorted({member.domain_name for member in members} - {domain_name})
-    remedy = one_of(domain_name, names, "use one of these VMs:") or "to list the VMs, run: vswitchctl vm list"
+    remedy = (
+        suggest_name(domain_name, names, "use one of these VMs:")
+        or "to list the VMs, run: vswitchctl vm list"
+    )
     return NotFound(f"network '{network}' has no VM '{domain_name}'", remedy)

@@ -12,7 +12,7 @@ from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 MAX_NAMES: Final = 5
 """The text of an assumption lists at most this many names. Its field `entities` lists all names."""
 
-ALWAYS: Final = (
+TRUSTED_HOSTS_TEXT: Final = (
     "The root user of each host is trusted. The verification also assumes that Open vSwitch forwards real "
     "packets in the same way as traced packets."
 )
@@ -32,12 +32,14 @@ def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
 
 def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
     """Yield the assumptions that follow from the topology and from the hosts' security checks."""
-    yield AssumptionView(kind="trusted-hosts", text=ALWAYS)
+    yield AssumptionView(kind="trusted-hosts", text=TRUSTED_HOSTS_TEXT)
     for entity, text in external_bridges(topology):
         yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)
-    for kind, text, entities in (*_of_paths(topology), *_of_endpoints(topology)):
+    for kind, text, entities in (*_path_assumptions(topology), *_endpoint_assumptions(topology)):
         if entities:
-            yield AssumptionView(kind=kind, entities=tuple(entities), text=text.format(_names(entities)))
+            yield AssumptionView(
+                kind=kind, entities=tuple(entities), text=text.format(_format_names(entities))
+            )
     assumed = [view for view in protections if view.status == "assumed"]
     for view in assumed:
         if view.kind == "uplink":
@@ -52,12 +54,12 @@ def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> It
     if nics:
         text = (
             "Some NICs can send packets before the daemon connects them to the switch. These early packets "
-            f"were not verified. The affected NICs are: {_names(nics)}."
+            f"were not verified. The affected NICs are: {_format_names(nics)}."
         )
         yield AssumptionView(kind="late-protection", entities=tuple(nics), text=text)
 
 
-def _of_paths(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+def _path_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
     nodes = topology.nodes.items()
     yield (
         "uplink",
@@ -102,7 +104,7 @@ def _of_paths(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
     )
 
 
-def _of_endpoints(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
+def _endpoint_assumptions(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
     interfaces = topology.endpoints().items()
     yield (
         "port-security",
@@ -136,6 +138,6 @@ def _of_endpoints(topology: Topology) -> Iterator[tuple[str, str, list[str]]]:
     )
 
 
-def _names(entities: Sequence[str]) -> str:
+def _format_names(entities: Sequence[str]) -> str:
     names = ", ".join(entity.partition("/")[2] for entity in entities[:MAX_NAMES])
     return names if len(entities) <= MAX_NAMES else f"{names} and {len(entities) - MAX_NAMES} more"

@@ -13,12 +13,12 @@ MAX_CONCURRENT_TRACES = 256
 
 R = TypeVar("R")
 
-Following = Generator[Command, str, R]
+TraceGenerator = Generator[Command, str, R]
 """A trace runs as a generator that yields commands, receives their output, and returns a result."""
 
 
 def trace_in_batches(
-    following: Iterable[Following[R]],
+    following: Iterable[TraceGenerator[R]],
     many: Callable[[Sequence[Command]], list[str | UserError]],
     refused: Callable[[UserError], None],
 ) -> Iterator[R | None]:
@@ -27,24 +27,26 @@ def trace_in_batches(
     Yield the result of each generator, or None for a generator that raised UserError.
     """
     waiting = iter(following)
-    active: list[tuple[Following[R], Command]] = []
+    active: list[tuple[TraceGenerator[R], Command]] = []
     has_more = True
     while has_more or active:
         while has_more and len(active) < MAX_CONCURRENT_TRACES:
             trace = next(waiting, None)
             has_more = trace is not None
             if trace is not None:
-                yield from _begin(trace, active, refused)
+                yield from _start_trace(trace, active, refused)
         if not active:
             break
         answers = many([command for _, command in active])
         running, active = active, []
         for (trace, _), answer in zip(running, answers, strict=True):
-            yield from _carry_on(trace, answer, active, refused)
+            yield from _resume_trace(trace, answer, active, refused)
 
 
-def _begin(
-    following: Following[R], active: list[tuple[Following[R], Command]], refused: Callable[[UserError], None]
+def _start_trace(
+    following: TraceGenerator[R],
+    active: list[tuple[TraceGenerator[R], Command]],
+    refused: Callable[[UserError], None],
 ) -> Iterator[R | None]:
     try:
         active.append((following, next(following)))
@@ -55,10 +57,10 @@ def _begin(
         yield None
 
 
-def _carry_on(
-    following: Following[R],
+def _resume_trace(
+    following: TraceGenerator[R],
     answer: str | UserError,
-    active: list[tuple[Following[R], Command]],
+    active: list[tuple[TraceGenerator[R], Command]],
     refused: Callable[[UserError], None],
 ) -> Iterator[R | None]:
     try:

@@ -21,10 +21,10 @@ from vswitchctl.model.topology import (
     Vm,
     split_end,
 )
-from vswitchctl.topology.graph.paths import Wires, segment, wires
-from vswitchctl.topology.queries.acl_verdicts import BITS, parsed
+from vswitchctl.topology.graph.paths import LinkIndex, build_network_graph, wires
+from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
 from vswitchctl.topology.queries.routing import default_gateways, routed_subnets, router_of
-from vswitchctl.topology.queries.virtual_ips import floating_last
+from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
 
 Address = tuple[int, int]
 """An `Address` holds the IP version and the IP address as an integer."""
@@ -37,14 +37,16 @@ class Subnet(NamedTuple):
 
     def holds(self, address: Address) -> bool:
         version, number = address
-        return version == self.version and not (number ^ self.first) >> BITS[self.version] - self.length
+        return (
+            version == self.version and not (number ^ self.first) >> ADDRESS_BITS[self.version] - self.length
+        )
 
     @classmethod
     def of(cls, text: str) -> Subnet:
         """Parse a prefix ('10.1.0.0/24') or an interface address ('10.1.0.11/24') into a subnet."""
         address, _, length = text.partition("/")
-        version, number = parsed(address)
-        host_bits = BITS[version] - int(length)
+        version, number = parse_ip_address(address)
+        host_bits = ADDRESS_BITS[version] - int(length)
         return cls(version, number >> host_bits << host_bits, int(length))
 
 
@@ -99,40 +101,40 @@ class PlacedEndpoint:
     dhcp_server: bool
 
 
-class Parts:
+class NetworkComponents:
     """The connected components of each network. A component is a set of switches joined by links."""
 
-    def __init__(self, topology: Topology, links: Wires) -> None:
+    def __init__(self, topology: Topology, links: LinkIndex) -> None:
         self._topology = topology
         self._links = links
-        self._of: dict[str, dict[str, int]] = {}
+        self._components: dict[str, dict[str, int]] = {}
 
     def of(self, network: str) -> dict[str, int]:
         """Map each switch of a network to the number of its connected component."""
         import networkx as nx
 
-        if network not in self._of:
-            components = nx.connected_components(segment(self._topology, network, self._links))
-            self._of[network] = {
+        if network not in self._components:
+            components = nx.connected_components(build_network_graph(self._topology, network, self._links))
+            self._components[network] = {
                 switch: number
                 for number, component in enumerate(sorted(components, key=min))
                 for switch in component
             }
-        return self._of[network]
+        return self._components[network]
 
 
 def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
     """Return every endpoint that does not bypass the switch, in the order of the topology file."""
     links = wires(topology)
-    parts = Parts(topology, links)
+    parts = NetworkComponents(topology, links)
     routers, tables = router_of(topology), routing_tables(topology)
     defaults = {
         f"{name}:{interface}": list(routes)
         for name, node in topology.nodes.items()
         if isinstance(node, Namespace)
-        for interface, routes in _defaults(topology, node).items()
+        for interface, routes in _default_routes(topology, node).items()
     }
-    routing_bridges = _bridges_near(topology, links)
+    routing_bridges = _find_routing_bridges(topology, links)
     endpoints = []
     for end, interface in topology.endpoints().items():
         if interface.bypass:
@@ -144,11 +146,13 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
         switch = links.attached.get(network, {}).get(end, "")
         router = tables.get(routers.get(network, ""))
         entries = (
-            _entries(parts, router, routing_bridges.get(switch, ()), topology, network)
+            _find_routable_components(parts, router, routing_bridges.get(switch, ()), topology, network)
             if router
             else frozenset()
         )
-        addresses = [parsed(text.partition("/")[0]) for text in floating_last(topology, end)]
+        addresses = [
+            parse_ip_address(text.partition("/")[0]) for text in sort_virtual_ips_last(topology, end)
+        ]
         first_by_version: dict[int, int] = {}
         for version, number in addresses:
             first_by_version.setdefault(version, number)
@@ -156,21 +160,23 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
             PlacedEndpoint(
                 end, name, network, topology.networks[network].tenant, switch,
                 parts.of(network).get(switch, -1), entries, first_by_version, frozenset(addresses),
-                tuple(_routes(topology, node, interface, defaults.get(end, []), network in routers)),
+                tuple(
+                    _interface_routes(topology, node, interface, defaults.get(end, []), network in routers)
+                ),
                 interface.acls, interface.port_security, interface.dhcp_server,
             )
         )  # fmt: skip
     return tuple(endpoints)
 
 
-def _defaults(topology: Topology, node: Namespace) -> dict[str, list[HostRoute]]:
+def _default_routes(topology: Topology, node: Namespace) -> dict[str, list[HostRoute]]:
     routes: dict[str, list[HostRoute]] = {}
     for interface, to, gateway in default_gateways(topology, node):
-        routes.setdefault(interface, []).append(HostRoute(Subnet.of(to), parsed(gateway)))
+        routes.setdefault(interface, []).append(HostRoute(Subnet.of(to), parse_ip_address(gateway)))
     return routes
 
 
-def _routes(
+def _interface_routes(
     topology: Topology, node: EndpointNode, interface: Interface, defaults: list[HostRoute], routed: bool
 ) -> Iterator[HostRoute]:
     subnets = [Subnet.of(text) for text in interface.ip]
@@ -178,10 +184,10 @@ def _routes(
     yield from defaults
     if isinstance(node, Vm):
         if routed:
-            yield from _offered(topology, interface, subnets)
+            yield from _vm_default_routes(topology, interface, subnets)
         return
     for route in node.routes:
-        via = parsed(route.via)
+        via = parse_ip_address(route.via)
         candidates = (
             attached
             for attached in node.interfaces.values()
@@ -192,9 +198,9 @@ def _routes(
             yield HostRoute(Subnet.of(route.to), via)
 
 
-def _offered(topology: Topology, interface: Interface, near: list[Subnet]) -> Iterator[HostRoute]:
+def _vm_default_routes(topology: Topology, interface: Interface, near: list[Subnet]) -> Iterator[HostRoute]:
     for gateway in routed_subnets(topology.networks[interface.network]).values():
-        via = parsed(str(gateway))
+        via = parse_ip_address(str(gateway))
         if any(subnet.holds(via) for subnet in near):
             yield HostRoute(Subnet(via[0], 0, 0), via)
 
@@ -211,21 +217,23 @@ def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
         ]
         connected_routes = list(routes)
         for route in router.routes:
-            via = parsed(route.via)
+            via = parse_ip_address(route.via)
             network = next(
                 (connected.network for connected in connected_routes if connected.to.holds(via)), None
             )
             if network is not None:
                 routes.append(RouterRoute(Subnet.of(route.to), network, via))
         gateways = {
-            parsed(text) for network in router.networks for text in topology.networks[network].gateway
+            parse_ip_address(text)
+            for network in router.networks
+            for text in topology.networks[network].gateway
         }
         entered = {(network, net.version) for network, nets in subnets.items() for net in nets}
         tables[name] = RoutingTable(name, tuple(routes), frozenset(gateways), frozenset(entered))
     return tables
 
 
-def _bridges_near(topology: Topology, links: Wires) -> dict[str, tuple[str, ...]]:
+def _find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tuple[str, ...]]:
     """Map each switch to the Open vSwitch bridges that route its packets.
 
     An Open vSwitch bridge routes its own packets. A Linux bridge uses the nearest Open vSwitch bridges.
@@ -252,8 +260,8 @@ def _bridges_near(topology: Topology, links: Wires) -> dict[str, tuple[str, ...]
     return bridges
 
 
-def _entries(
-    parts: Parts, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
+def _find_routable_components(
+    parts: NetworkComponents, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
 ) -> frozenset[tuple[str, int]]:
     """Return the networks and connected components into which the given bridges can route packets."""
     networks = topology.routers[router.name].networks

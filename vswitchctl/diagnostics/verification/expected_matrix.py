@@ -24,16 +24,16 @@ from vswitchctl.diagnostics.verification.endpoints import (
     placed_endpoints,
     routing_tables,
 )
-from vswitchctl.diagnostics.verification.outside import known_outside
+from vswitchctl.diagnostics.verification.outside import map_nat_addresses
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.queries.acl_verdicts import BITS, Prefixes, Ruling, Rulings
+from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, Prefixes, Ruling, Rulings
 from vswitchctl.topology.queries.routing import outer_routes
-from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, list_traffic_classes
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 
-DHCP = {4: (67, 68), 6: (547, 546)}
+DHCP_PORTS = {4: (67, 68), 6: (547, 546)}
 """This table maps each IP version to the UDP ports of DHCP servers and DHCP clients.
 
 Port security uses these ports to drop the packets of rogue DHCP servers.
@@ -91,7 +91,7 @@ class ExpectedMatrix:
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
         self.topology = topology
-        self.traffic = kinds_of_traffic(topology) if traffic is None else tuple(traffic)
+        self.traffic = list_traffic_classes(topology) if traffic is None else tuple(traffic)
         self._rulings = Rulings(topology)
         self._routers = routing_tables(topology)
         self._router_of = {
@@ -102,11 +102,11 @@ class ExpectedMatrix:
         self.endpoints: Mapping[str, PlacedEndpoint] = {
             placed.end: placed for placed in placed_endpoints(topology)
         }
-        self._bits = {
+        self._peer_bits = {
             placed.end: {v: self._rulings.bits(v, number) for v, number in placed.addresses.items()}
             for placed in self.endpoints.values()
         }
-        self._outside = known_outside(topology)
+        self._outside = map_nat_addresses(topology)
         self._outer_subnets = {
             name: [Subnet.of(str(prefix)) for prefix in outer_routes(topology, router)]
             for name, router in topology.routers.items()
@@ -142,7 +142,7 @@ class ExpectedMatrix:
             for router_route in router.ways
             if router_route.via is not None
         }
-        for version, first, length in {*subnets, *((v, number, BITS[v]) for v, number in hops)}:
+        for version, first, length in {*subnets, *((v, number, ADDRESS_BITS[v]) for v, number in hops)}:
             prefixes.put(version, first, length)
         return prefixes
 
@@ -156,10 +156,10 @@ class ExpectedMatrix:
         return (
             endpoint.network, endpoint.part, endpoint.entries, endpoint.acls, endpoint.routes,
             endpoint.checked, endpoint.dhcp_server, all_prefixes, primary_prefixes,
-            tuple(sorted(self._bits[endpoint.end].items())), self._seen_outside(endpoint),
+            tuple(sorted(self._peer_bits[endpoint.end].items())), self._nat_identity(endpoint),
         )  # fmt: skip
 
-    def _seen_outside(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
+    def _nat_identity(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
         """Return the outer NAT network of an endpoint, and the ACL peers that match its NAT address.
 
         The peers are encoded as a bit mask. The mask is 0 if the endpoint has no NAT address.
@@ -225,23 +225,23 @@ class ExpectedMatrix:
 
     def _pair(self, a: PlacedEndpoint, b: PlacedEndpoint) -> tuple[Verdict, ...]:
         paths = {v: self._ways(a, b, v) for v in {traffic.version for traffic in self.traffic}}
-        return tuple(paths[traffic.version] or self._by_policy(a, b, traffic) for traffic in self.traffic)
+        return tuple(paths[traffic.version] or self._evaluate_acls(a, b, traffic) for traffic in self.traffic)
 
     def _ways(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
         """Return a negative verdict if the packet or its reply has no path, or else None."""
         if not version:
-            return self._frames(a, b)
+            return self._check_layer2_path(a, b)
         if version not in a.addresses or version not in b.addresses:
             return Verdict(False, Why.ADDRESS)
         if version == 4 and self.leaves(a.end, b.end):
-            return self._out(a, b)
-        forward = self._way(a, b, version)
+            return self._check_nat_path(a, b)
+        forward = self._check_path(a, b, version)
         if forward is not None:
             return forward
-        reverse = self._way(b, a, version)
+        reverse = self._check_path(b, a, version)
         return None if reverse is None else reverse._replace(back=True, at_source=not reverse.at_source)
 
-    def _out(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
+    def _check_nat_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
         """Return a negative verdict if `a` has no route through NAT to `b`, or else None.
 
         The return path needs no check, because `b` replies to the NAT address in its own network.
@@ -257,28 +257,28 @@ class ExpectedMatrix:
         has_route = any(prefix.holds((4, b.addresses[4])) for prefix in prefixes)
         return None if has_route else Verdict(False, Why.ROUTER, f"routers/{router.name}")
 
-    def _frames(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
+    def _check_layer2_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
         if a.network != b.network:
-            return self._apart(a, b)
+            return self._isolation_verdict(a, b)
         return None if a.part == b.part and a.part >= 0 else Verdict(False, Why.CUT)
 
-    def _apart(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict:
+    def _isolation_verdict(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict:
         return Verdict(False, Why.NETWORK if a.tenant == b.tenant else Why.TENANT)
 
-    def _way(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
+    def _check_path(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
         """Return a negative verdict if there is no path in the direction from `a` to `b`, or else None."""
         address = version, b.addresses[version]
         router = self._router_of.get(a.network)
         same_router = router is not None and router is self._router_of.get(b.network)
         if a.network != b.network and not same_router:
-            return self._apart(a, b)
+            return self._isolation_verdict(a, b)
         hop = _next_hop(a, address)
         if hop is None:
             return Verdict(False, Why.ROUTE, at_source=True)
         if router is not None and hop in router.gateways and self.has_gateway(a.network, version):
             return self._routed(router, a, b, address)
         if a.network != b.network and hop == address:
-            return self._apart(a, b)
+            return self._isolation_verdict(a, b)
         if a.network != b.network or hop not in b.all:
             return Verdict(False, Why.NEXT_HOP, at_source=True)
         return None if a.part == b.part and a.part >= 0 else Verdict(False, Why.CUT)
@@ -296,23 +296,26 @@ class ExpectedMatrix:
             return no_route
         return None if (b.network, b.part) in a.entries else Verdict(False, Why.CUT)
 
-    def _by_policy(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict:
+    def _evaluate_acls(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict:
         """Evaluate the ACLs of both endpoints for the packet and for its reply.
 
         A positive verdict names the last rule that allowed the packet.
         """
-        if dhcp_verdict := _only_from_servers(a, b, traffic):
+        if dhcp_verdict := _check_rogue_dhcp(a, b, traffic):
             return dhcp_verdict
         rulings, version = self._rulings, traffic.version
-        source_bits, target_bits = self._bits[a.end].get(version, 0), self._bits[b.end].get(version, 0)
+        source_bits, target_bits = (
+            self._peer_bits[a.end].get(version, 0),
+            self._peer_bits[b.end].get(version, 0),
+        )
         if version == 4 and self.leaves(a.end, b.end):
-            source_bits = self._seen_outside(a)[1]
+            source_bits = self._nat_identity(a)[1]
         outbound = rulings.opens(a.acls, traffic, inward=False, peer=target_bits)
         if not outbound.passes:
-            return _denied(outbound, at_source=True)
+            return _denial_verdict(outbound, at_source=True)
         inbound = rulings.opens(b.acls, traffic, inward=True, peer=source_bits)
         if not inbound.passes:
-            return _denied(inbound)
+            return _denial_verdict(inbound)
         last = inbound if inbound.rule else outbound
         allowed = Verdict(True, Why.REACHES, f"acls/{last.acl}" if last.rule else "", last.rule)
         if not version:
@@ -321,11 +324,13 @@ class ExpectedMatrix:
             b.acls, traffic, inward=False, peer=source_bits, tracked=inbound.tracked
         )
         if not reply_outbound.passes:
-            return _denied(reply_outbound, is_reply=True)
+            return _denial_verdict(reply_outbound, is_reply=True)
         reply_inbound = rulings.answers(
             a.acls, traffic, inward=True, peer=target_bits, tracked=outbound.tracked
         )
-        return allowed if reply_inbound.passes else _denied(reply_inbound, is_reply=True, at_source=True)
+        return (
+            allowed if reply_inbound.passes else _denial_verdict(reply_inbound, is_reply=True, at_source=True)
+        )
 
 
 def _next_hop(a: PlacedEndpoint, address: Address) -> Address | None:
@@ -340,17 +345,17 @@ def _next_hop(a: PlacedEndpoint, address: Address) -> Address | None:
     return best.via or address
 
 
-def _denied(ruling: Ruling, *, is_reply: bool = False, at_source: bool = False) -> Verdict:
+def _denial_verdict(ruling: Ruling, *, is_reply: bool = False, at_source: bool = False) -> Verdict:
     reason = Why.RULE if ruling.rule else Why.NO_RULE
     entity = f"acls/{ruling.acl}" if ruling.rule else ""
     return Verdict(False, reason, entity, ruling.rule, is_reply, at_source)
 
 
-def _only_from_servers(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict | None:
+def _check_rogue_dhcp(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict | None:
     """Return a negative verdict if port security drops the packet or its reply as rogue DHCP traffic."""
     if traffic.protocol != UDP or not traffic.version:
         return None
-    server, client = DHCP[traffic.version]
+    server, client = DHCP_PORTS[traffic.version]
     if a.checked and not a.dhcp_server and (traffic.port == client or server == SOURCE_PORT):
         return Verdict(False, Why.SECURITY, at_source=True)
     if b.checked and not b.dhcp_server and (traffic.port == server or client == SOURCE_PORT):
@@ -368,7 +373,7 @@ def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint
     return "" if verdict.reaches else f"interfaces/{end.end}"
 
 
-def in_words(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
+def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
     """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
     end = source if verdict.at_source else to
@@ -396,7 +401,7 @@ def in_words(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> st
     return sentences[verdict.why]
 
 
-def ends_of(implied: ExpectedMatrix, text: str | None) -> list[str]:
+def select_endpoints(implied: ExpectedMatrix, text: str | None) -> list[str]:
     """Return the endpoints of a name: an endpoint, a node, a network, a tenant or `NETWORK/DOMAIN`.
 
     The function raises NotFound if the name stands for no endpoint.
@@ -427,7 +432,7 @@ def ends_of(implied: ExpectedMatrix, text: str | None) -> list[str]:
                 f"the name '{text}' matches no endpoints in topology '{implied.topology.name}'. Use the "
                 "name of an endpoint, a node, a network or a tenant"
             ),
-            one_of(text, names, "use one of these names:")
+            suggest_name(text, names, "use one of these names:")
             or "to list the endpoints and their links, run: vswitchctl show links",
         )
     return matches

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
-from vswitchctl.cluster.peers import AT_ONCE
+from vswitchctl.cluster.peers import MAX_CONCURRENT_REQUESTS
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.path import Command
@@ -21,7 +21,7 @@ from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import SwitchAnswer, SwitchAnswers, SwitchCommands
 
 
-def answers_of(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
+def run_switch_commands(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswers:
     """Run trace commands on behalf of another host, and return the output or the error of each command.
 
     Raise Unreachable if the local ovs-vswitchd does not reply.
@@ -55,34 +55,36 @@ class Switches:
         """Load the bridges and the ports of each host of the topology."""
         self._hosts = hosts
         self._commands = commands
-        self._places = {node: place or stored.home for node, place in placement(stored.topology).items()}
-        self._silent: dict[str, HostUnavailable] = {}
-        nodes = {place: node for node, place in self._places.items()}
-        with ThreadPoolExecutor(AT_ONCE) as threads:
-            list(threads.map(partial(self._meet, stored), nodes, nodes.values()))
+        self._host_by_node = {
+            node: place or stored.home for node, place in placement(stored.topology).items()
+        }
+        self._unavailable: dict[str, HostUnavailable] = {}
+        nodes = {place: node for node, place in self._host_by_node.items()}
+        with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
+            list(threads.map(partial(self._load_host, stored), nodes, nodes.values()))
         names = hosts.names
-        unavailable_nodes = {node for node, place in self._places.items() if place in self._silent}
+        unavailable_nodes = {node for node, place in self._host_by_node.items() if place in self._unavailable}
         bridges = {name: spec for name, spec in names.bridges.items() if name not in unavailable_nodes}
         self.names = replace(names, bridges=bridges)
 
     @property
     def silent(self) -> frozenset[str]:
         """Return the hosts and remote switches that have failed to reply so far."""
-        return frozenset(self._silent)
+        return frozenset(self._unavailable)
 
-    def _meet(self, stored: Stored, host: str, node: str) -> None:
+    def _load_host(self, stored: Stored, host: str, node: str) -> None:
         if is_switch(host):
             reason = f"cannot trace packets on remote switch {host}, because it has no vswitchctl daemon"
-            self._silent[host] = HostUnavailable(reason)
+            self._unavailable[host] = HostUnavailable(reason)
             return
         try:
             self._hosts.cross(stored, node)
         except (UserError, Unreachable) as error:
-            self._fail(host, error)
+            self._mark_unavailable(host, error)
 
     def cross(self, node: str) -> HostNames:
         """Return the name lookup tables. Raise HostUnavailable if the node's host cannot be queried."""
-        silent = self._silent.get(self._places.get(node, ""))
+        silent = self._unavailable.get(self._host_by_node.get(node, ""))
         if silent is not None:
             raise silent
         return self.names
@@ -95,26 +97,26 @@ class Switches:
         numbers = defaultdict[str, list[int]](list)
         for number, (_, bridge, *_) in enumerate(commands):
             numbers[self._hosts.host_of(bridge)].append(number)
-        with ThreadPoolExecutor(AT_ONCE) as threads:
+        with ThreadPoolExecutor(MAX_CONCURRENT_REQUESTS) as threads:
             batches = [[commands[number] for number in indexes] for indexes in numbers.values()]
-            replies = list(threads.map(self._ask, numbers, batches))
+            replies = list(threads.map(self._run_on_host, numbers, batches))
         answers: dict[int, str | UserError] = {}
         for indexes, texts in zip(numbers.values(), replies, strict=True):
             answers.update(zip(indexes, texts, strict=True))
         return [answers[number] for number in range(len(commands))]
 
-    def _ask(self, host: str, commands: Sequence[Command]) -> list[str | UserError]:
+    def _run_on_host(self, host: str, commands: Sequence[Command]) -> list[str | UserError]:
         if not host:
-            stopped = self._silent.get(self.names.host)
+            stopped = self._unavailable.get(self.names.host)
             return self._commands.many(commands) if stopped is None else [stopped] * len(commands)
-        if host not in self._silent:
+        if host not in self._unavailable:
             try:
                 return self._hosts.ask(host, commands)
             except (UserError, Unreachable) as error:
-                self._fail(host, error)
-        return [self._silent[host]] * len(commands)
+                self._mark_unavailable(host, error)
+        return [self._unavailable[host]] * len(commands)
 
-    def _fail(self, host: str, error: UserError | Unreachable) -> None:
-        self._silent[host] = HostUnavailable(f"on host '{host}': {error.message}", error.remedy)
+    def _mark_unavailable(self, host: str, error: UserError | Unreachable) -> None:
+        self._unavailable[host] = HostUnavailable(f"on host '{host}': {error.message}", error.remedy)
         if isinstance(error, HostDown):
-            self._silent[host].fault = error.fault
+            self._unavailable[host].fault = error.fault

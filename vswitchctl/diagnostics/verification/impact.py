@@ -15,7 +15,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import AclBudget, FlowBudget, ImpactLine, ImpactView, PlanView
-from vswitchctl.topology.queries.traffic_classes import Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes
 
 
 class Reason(NamedTuple):
@@ -89,13 +89,13 @@ class Impact:
 
 def impact(old: Topology, new: Topology) -> Impact:
     """Compare the reachability in two topologies. An empty topology stands for a missing topology."""
-    traffic = kinds_of_traffic(old, new)
+    traffic = list_traffic_classes(old, new)
     old_matrix, new_matrix = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
     joint = joint_classes(old_matrix, new_matrix)
     by_reason: dict[Reason, Line] = {}
     for a, sources in joint.items():
         for b, targets in joint.items():
-            for line in _lines(old_matrix, new_matrix, (a, sources), (b, targets)):
+            for line in _compare_classes(old_matrix, new_matrix, (a, sources), (b, targets)):
                 line_of_reason = by_reason.get(line.reason)
                 by_reason[line.reason] = (
                     line
@@ -117,7 +117,7 @@ def joint_classes(old: ExpectedMatrix, new: ExpectedMatrix) -> dict[JointClass, 
     return classes
 
 
-def _lines(
+def _compare_classes(
     old: ExpectedMatrix,
     new: ExpectedMatrix,
     a: tuple[JointClass, list[PlacedEndpoint]],
@@ -158,12 +158,12 @@ def _verdicts(
 
 def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
     """Count the ordered pairs of a source and a target that belong to different nodes."""
-    sources_by_node, targets_by_node = _by_node(sources), _by_node(targets)
+    sources_by_node, targets_by_node = _count_by_node(sources), _count_by_node(targets)
     same_node_pairs = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
     return sum(sources_by_node.values()) * sum(targets_by_node.values()) - same_node_pairs
 
 
-def _by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
+def _count_by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
     count_by_node: dict[str, int] = {}
     for endpoint in endpoints:
         count_by_node[endpoint.node] = count_by_node.get(endpoint.node, 0) + 1
@@ -172,7 +172,7 @@ def _by_node(endpoints: Iterable[PlacedEndpoint]) -> Mapping[str, int]:
 
 MAX_LINES = 20
 
-PLUGS = ("port", "veth", "tap")
+PORT_CHANGE_KINDS = ("port", "veth", "tap")
 
 
 def with_impact(intent: Intent, new: Stored, view: PlanView, desired: DesiredState) -> PlanView:
@@ -188,9 +188,9 @@ def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: Desire
     """
     old_topology = old.topology if old is not None else Topology(name=new.topology.name)
     changes = impact(old_topology, new.topology)
-    lines = tuple(_line(changes, line, old or new, new) for line in changes.lines[:MAX_LINES])
+    lines = tuple(_build_line_view(changes, line, old or new, new) for line in changes.lines[:MAX_LINES])
     gained, lost = outside_changes(old, new)
-    replugged = {c.entity for c in view.changes if c.kind in PLUGS and c.action != "add"}
+    replugged = {c.entity for c in view.changes if c.kind in PORT_CHANGE_KINDS and c.action != "add"}
     return ImpactView(
         gained=changes.count(gained=True),
         lost=changes.count(gained=False),
@@ -198,17 +198,17 @@ def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: Desire
         lines=lines,
         more=len(changes.lines) - len(lines),
         replugged=tuple(sorted(replugged)),
-        bridges=tuple(_flows(view, desired)),
-        acls=tuple(_acls(old_topology, new.topology)),
+        bridges=tuple(_count_bridge_flows(view, desired)),
+        acls=tuple(_count_acl_flows(old_topology, new.topology)),
         most_flows=max_entity_flows("acls"),
         outside_gained=gained,
         outside_lost=lost,
     )
 
 
-def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
-    reason, new_location = _words(changes.new, new, line, line.reason.after)
-    old_reason, old_location = _words(changes.old, old, line, line.reason.before)
+def _build_line_view(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
+    reason, new_location = _describe_verdict(changes.new, new, line, line.reason.after)
+    old_reason, old_location = _describe_verdict(changes.old, old, line, line.reason.before)
     return ImpactLine(
         gained=line.reason.gained,
         traffic=tuple(changes.traffic[number].text for number in line.reason.traffic),
@@ -224,7 +224,7 @@ def _line(changes: Impact, line: Line, old: Stored, new: Stored) -> ImpactLine:
     )
 
 
-def _words(
+def _describe_verdict(
     implied: ExpectedMatrix, stored: Stored, line: Line, verdict: Verdict | None
 ) -> tuple[str, str | None]:
     if verdict is None:
@@ -233,7 +233,7 @@ def _words(
     return decided_by(stored, implied, (line.source, line.to), verdict)
 
 
-def _flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
+def _count_bridge_flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
     """Yield the number of managed flows on each bridge, before and after the plan is applied."""
     counts = {count.bridge: count for count in view.flows}
     for bridge in sorted(desired.flows.keys() | counts.keys()):
@@ -242,7 +242,7 @@ def _flows(view: PlanView, desired: DesiredState) -> Iterator[FlowBudget]:
         yield FlowBudget(bridge=bridge, before=current, after=after)
 
 
-def _acls(old: Topology, new: Topology) -> Iterator[AclBudget]:
+def _count_acl_flows(old: Topology, new: Topology) -> Iterator[AclBudget]:
     before = entity_flows(old, "acls")
     after = entity_flows(new, "acls")
     for name in dict.fromkeys((*before, *after)):

@@ -13,12 +13,12 @@ from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.topology.queries.acl_verdicts import Rulings
 from vswitchctl.topology.queries.nat import floating_target, forward_address, inner_address, target
 from vswitchctl.topology.queries.routing import is_routed
-from vswitchctl.topology.queries.traffic_classes import ICMP, NUMBERS, Traffic
+from vswitchctl.topology.queries.traffic_classes import ICMP, PROTOCOL_NUMBERS, Traffic
 
 Views = tuple[OutsideView, ...]
 
 
-class OutsideWay(NamedTuple):
+class NatPath(NamedTuple):
     """An inbound or outbound NAT path of an endpoint.
 
     `addresses` is the range of the endpoint's outside addresses. `peer` is the next hop in the outer network.
@@ -41,10 +41,10 @@ class OutsideWay(NamedTuple):
         return str(first) if first == last else f"{first}-{last}"
 
 
-_KINDS = (
+_TEST_TRAFFIC = (
     Traffic("icmp", 4, ICMP),
     *(
-        Traffic(name, 4, NUMBERS[name], port, ((port, port),))
+        Traffic(name, 4, PROTOCOL_NUMBERS[name], port, ((port, port),))
         for name in ("tcp", "udp")
         for port in (443, 53)
     ),
@@ -52,49 +52,51 @@ _KINDS = (
 """These kinds of traffic are tried in order, to find a test packet that an endpoint's ACLs allow."""
 
 
-def outside_ways(topology: Topology) -> Iterator[OutsideWay]:
+def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
     """Yield each declared NAT path on which the endpoint's ACLs allow at least one test packet."""
     rulings = Rulings(topology)
     for name, router in topology.routers.items():
         network = topology.networks.get(router.outside or "")
         hops = [route.via for route in router.routes if network is not None and is_routed(network, route.via)]
         if hops:
-            yield from _Ways(topology, rulings, name, hops[0]).all()
+            yield from _RouterNatPaths(topology, rulings, name, hops[0]).all()
 
 
-class _Ways:
+class _RouterNatPaths:
     """The NAT paths of one router. `via` is the router's next hop in the outer network."""
 
     def __init__(self, topology: Topology, rulings: Rulings, name: str, via: str) -> None:
         self._topology, self._rulings, self._name, self._via = topology, rulings, name, via
         self._peer = rulings.bits(4, int(IPv4Address(via)))
 
-    def all(self) -> Iterator[OutsideWay]:
+    def all(self) -> Iterator[NatPath]:
         router = self._topology.routers[self._name]
-        for end, addresses, rule in _sources(self._topology, router):
-            if kind := self._allowed(end, _KINDS, inward=False):
-                yield OutsideWay(False, end, addresses, self._name, self._via, kind, "", rule)
-            if rule != SOURCE_RULE and (kind := self._allowed(end, _KINDS, inward=True)):
-                yield OutsideWay(True, end, addresses, self._name, self._via, kind, "", rule)
+        for end, addresses, rule in _translated_endpoints(self._topology, router):
+            if kind := self._find_allowed_traffic(end, _TEST_TRAFFIC, inward=False):
+                yield NatPath(False, end, addresses, self._name, self._via, kind, "", rule)
+            if rule != SOURCE_RULE and (kind := self._find_allowed_traffic(end, _TEST_TRAFFIC, inward=True)):
+                yield NatPath(True, end, addresses, self._name, self._via, kind, "", rule)
         for number, forward in enumerate(router.forwards, 1):
             address = forward_address(router, forward)
             for text in forward.to if address is not None else ():
-                yield from self._forwarded(router, forward, Range(address or 0, address or 0), number, text)
+                yield from self._port_forward_paths(
+                    router, forward, Range(address or 0, address or 0), number, text
+                )
 
-    def _forwarded(
+    def _port_forward_paths(
         self, router: Router, forward: Forward, at: Range, number: int, text: str
-    ) -> Iterator[OutsideWay]:
+    ) -> Iterator[NatPath]:
         forward_target = target(self._topology, router, text)
-        protocol = NUMBERS[forward.protocol]
+        protocol = PROTOCOL_NUMBERS[forward.protocol]
         if forward_target is not None:
             port = forward_target.port or forward.ports[0]
             inner = Traffic(forward.protocol, 4, protocol, port, ((port, port),))
-            if self._allowed(forward_target.end, (inner,), inward=True):
+            if self._find_allowed_traffic(forward_target.end, (inner,), inward=True):
                 outer = Traffic(forward.protocol, 4, protocol, forward.ports[0])
                 service, rule = f"{forward.protocol} {forward.port}", FORWARD_RULE + number
-                yield OutsideWay(True, forward_target.end, at, self._name, self._via, outer, service, rule)
+                yield NatPath(True, forward_target.end, at, self._name, self._via, outer, service, rule)
 
-    def _allowed(self, end: str, kinds: tuple[Traffic, ...], *, inward: bool) -> Traffic | None:
+    def _find_allowed_traffic(self, end: str, kinds: tuple[Traffic, ...], *, inward: bool) -> Traffic | None:
         """Return the first kind of traffic that the endpoint's ACLs allow, or None."""
         interface = self._topology.interface(end)
         acls = () if interface is None else interface.acls
@@ -103,7 +105,7 @@ class _Ways:
         )
 
 
-def _sources(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:
+def _translated_endpoints(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:
     """Yield each endpoint that a router translates, with its outside addresses and its NAT rule number."""
     floating = {}
     for number, address in enumerate(router.floating, 1):
@@ -113,26 +115,30 @@ def _sources(topology: Topology, router: Router) -> Iterator[tuple[str, Range, i
     for end, interface in topology.endpoints().items():
         if end in floating:
             yield end, *floating[end]
-        elif router.nat is not None and interface.network in router.networks and _routed(topology, interface):
+        elif (
+            router.nat is not None
+            and interface.network in router.networks
+            and _has_routed_ipv4(topology, interface)
+        ):
             yield end, pool_range(router.nat), SOURCE_RULE
 
 
-def known_outside(topology: Topology) -> dict[str, tuple[str, int]]:
+def map_nat_addresses(topology: Topology) -> dict[str, tuple[str, int]]:
     """Map each endpoint behind NAT to its outer network and its address in that network."""
     return {
         end: (router.outside, addresses.paired_address(inner_address(topology, end) or 0))
         for router in topology.routers.values()
         if router.outside is not None
-        for end, addresses, _ in _sources(topology, router)
+        for end, addresses, _ in _translated_endpoints(topology, router)
     }
 
 
-def _routed(topology: Topology, interface: Interface) -> bool:
+def _has_routed_ipv4(topology: Topology, interface: Interface) -> bool:
     network = topology.networks[interface.network]
     return any(ip_interface(text).version == 4 and is_routed(network, text) for text in interface.ip)
 
 
-def outside_view(stored: Stored, way: OutsideWay) -> OutsideView:
+def outside_view(stored: Stored, way: NatPath) -> OutsideView:
     """Convert a NAT path to its API view."""
     return OutsideView(
         incoming=way.incoming,
@@ -151,8 +157,8 @@ def outside_changes(old: Stored | None, new: Stored) -> tuple[Views, Views]:
 
 
 def _views(stored: Stored) -> dict[tuple[bool, str, str, str], OutsideView]:
-    return {_key(way): outside_view(stored, way) for way in outside_ways(stored.topology)}
+    return {_key(way): outside_view(stored, way) for way in find_nat_paths(stored.topology)}
 
 
-def _key(way: OutsideWay) -> tuple[bool, str, str, str]:
+def _key(way: NatPath) -> tuple[bool, str, str, str]:
     return way.incoming, way.end, way.address, way.service

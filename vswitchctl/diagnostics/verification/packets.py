@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address
 
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.diagnostics.tracing.packet import OUTSIDE, TTL, UNKNOWN_TYPE, Packet
+from vswitchctl.diagnostics.tracing.packet import EXPERIMENTAL_ETHERTYPE, OUTSIDE_MAC, TTL, Packet
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
-from vswitchctl.diagnostics.verification.outside import OutsideWay
+from vswitchctl.diagnostics.verification.outside import NatPath
 from vswitchctl.model.document.nat import place_in_list
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.queries.nat import target
@@ -31,9 +31,9 @@ UNDECLARED_MAC = "0a:00:00:00:00:01"
 FIRST_DYNAMIC_PORT = 49152
 """The range of dynamic ports begins at this port (RFC 6335 section 6)."""
 
-WORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
+PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
-APART = frozenset({Why.TENANT, Why.NETWORK})
+ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
 """A verdict with one of these reasons means that no packet may pass, even a crafted packet."""
 
 
@@ -62,7 +62,7 @@ def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> Sent
     """Build the first packet of a connection. `mac` is the MAC address of the next hop."""
     fields = {"dl_src": source.mac, "dl_dst": mac}
     if not traffic.version:
-        return SentPacket({"dl_type": UNKNOWN_TYPE, **fields})
+        return SentPacket({"dl_type": EXPERIMENTAL_ETHERTYPE, **fields})
     suffix = "6" if traffic.version == 6 else ""
     kind = "ipv6" if suffix else "nw"
     source_ip, target_ip = source.addresses(traffic.version)[0], to.addresses(traffic.version)[0]
@@ -70,7 +70,7 @@ def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> Sent
     if traffic.protocol in (ICMP, ICMPV6):
         name = "icmpv6_type" if suffix else "icmp_type"
         return SentPacket({f"icmp{suffix}": "", **fields, name: str(ECHO[traffic.version])})
-    if word := WORDS.get(traffic.protocol):
+    if word := PROTOCOL_KEYWORDS.get(traffic.protocol):
         ports = {f"{word}_src": str(SOURCE_PORT), f"{word}_dst": str(traffic.port)}
         return SentPacket({f"{word}{suffix}": "", **fields, **ports})
     return SentPacket(
@@ -78,29 +78,29 @@ def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> Sent
     )
 
 
-def outgoing_packet(way: OutsideWay, source: Sender) -> SentPacket:
+def outgoing_packet(way: NatPath, source: Sender) -> SentPacket:
     """Build a packet that an endpoint sends through its gateway to the router's outside next hop."""
     gateway = source.topology.gateway_mac(source.network)
     packet = first_packet(way.traffic, source, source, gateway)
     return replace(packet, fields={**packet.fields, "nw_dst": way.peer})
 
 
-def incoming_packet(way: OutsideWay, topology: Topology, uplink: str, network: str) -> SentPacket:
+def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str) -> SentPacket:
     """Build a packet that arrives through an uplink and is addressed to an outside NAT address."""
     node = topology.nodes[uplink]
     tag = node.trunk.get(network) if isinstance(node, Uplink) else None
-    fields = {"dl_src": OUTSIDE, "dl_dst": topology.gateway_mac(network), "nw_ttl": TTL}
+    fields = {"dl_src": OUTSIDE_MAC, "dl_dst": topology.gateway_mac(network), "nw_ttl": TTL}
     fields |= {"nw_src": way.peer, "nw_dst": str(IPv4Address(way.addresses.first))}
     if tag is not None:
         fields["dl_vlan"] = str(tag)
     if way.traffic.protocol == ICMP:
         return SentPacket({"icmp": "", **fields, "icmp_type": str(ECHO[4])})
-    word = WORDS[way.traffic.protocol]
+    word = PROTOCOL_KEYWORDS[way.traffic.protocol]
     ports = {f"{word}_src": str(_client_port(way, topology)), f"{word}_dst": str(way.traffic.port)}
     return SentPacket({word: "", **fields, **ports})
 
 
-def _client_port(way: OutsideWay, topology: Topology) -> int:
+def _client_port(way: NatPath, topology: Topology) -> int:
     """Return a source port that makes a port forward choose this endpoint among its targets.
 
     The flows choose the target by the client's source port (see openflow_apps/nat/conntrack_actions.py).
@@ -123,7 +123,7 @@ def macs(
     """
     topology = source.topology
     gateway = topology.gateway_mac(source.network)
-    if verdict.why not in APART:
+    if verdict.why not in ISOLATION_REASONS:
         by_gateway = traffic.version and implied.by_gateway(source.end, to.end, traffic.version)
         yield gateway if by_gateway else to.mac
         return
@@ -132,7 +132,7 @@ def macs(
         yield gateway
 
 
-def floods(source: Sender) -> Iterator[SentPacket]:
+def build_flooded_frames(source: Sender) -> Iterator[SentPacket]:
     """Yield two frames that a switch floods: a broadcast frame and an unknown unicast frame."""
     for mac in (BROADCAST, UNDECLARED_MAC):
-        yield SentPacket({"dl_type": UNKNOWN_TYPE, "dl_src": source.mac, "dl_dst": mac})
+        yield SentPacket({"dl_type": EXPERIMENTAL_ETHERTYPE, "dl_src": source.mac, "dl_dst": mac})

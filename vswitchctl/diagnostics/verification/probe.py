@@ -28,12 +28,12 @@ SILENCE_TIMEOUT = 1.0
 Within one host, a packet takes less than a millisecond. The wait is therefore long enough even on a much
 slower host, and is not scaled like other timeouts.
 """
-TIMEOUT = scaled(6.0)
+ARRIVAL_TIMEOUT = scaled(6.0)
 """The probe waits at most this many seconds for the expected packets.
 
 An IPv6 address takes up to 2 s to become usable (RFC 4862).
 """
-RETRY = 0.2
+RETRY_INTERVAL = 0.2
 """The probe sends its packets again after this many seconds."""
 
 ETHERTYPE = 0x88B5
@@ -41,9 +41,9 @@ ETHERTYPE = 0x88B5
 MIN_FRAME = 60
 """The shortest Ethernet frame has this many bytes, without its check sequence (IEEE 802.3 3.2.8)."""
 BROADCAST = b"\xff" * 6
-BUFFER = 1 << 20
+SOCKET_BUFFER_SIZE = 1 << 20
 
-_HEADER, _NAME = 14, 26
+_NONCE_OFFSET, _NAME_OFFSET = 14, 26
 """In a probe frame, the nonce and the sender's name begin at these byte offsets."""
 
 TRANSIENT_ERRORS = {
@@ -68,7 +68,7 @@ def observe(
     *,
     absent: Collection[str] = (),
     quiet: float = SILENCE_TIMEOUT,
-    timeout: float = TIMEOUT,
+    timeout: float = ARRIVAL_TIMEOUT,
 ) -> Observations:
     """Return the frames that the endpoints receive from each other. The topology must be applied.
 
@@ -81,24 +81,24 @@ def observe(
         exchange = _Exchange(topology, absent, stack)
         start = time.monotonic()
         while True:
-            exchange.round(RETRY)
+            exchange.round(RETRY_INTERVAL)
             observations = Observations(frozenset(exchange.heard))
             if time.monotonic() - start >= (quiet if complete(observations) else timeout):
                 return observations
 
 
-def _open_all(topology: Topology, absent: Collection[str], stack: ExitStack) -> dict[str, socket.socket]:
+def _open_sockets(topology: Topology, absent: Collection[str], stack: ExitStack) -> dict[str, socket.socket]:
     """Open a socket for each endpoint in a local namespace. Closing `stack` closes the sockets."""
     sockets = {}
     for name, node in topology.nodes.items():
         if isinstance(node, Namespace) and node.interfaces and name not in absent:
             enter(name)
             for device in node.interfaces:
-                sockets[f"{name}:{device}"] = _open(f"{name}:{device}", device, stack)
+                sockets[f"{name}:{device}"] = _open_socket(f"{name}:{device}", device, stack)
     return sockets
 
 
-def _open(end: str, device: str, stack: ExitStack) -> socket.socket:
+def _open_socket(end: str, device: str, stack: ExitStack) -> socket.socket:
     """Open a raw socket on an endpoint's device. Raise UserError if the device does not exist."""
     # A socket with protocol 0 receives nothing. bind() then sets the device and the EtherType together, so
     # the socket never receives frames from another device.
@@ -114,7 +114,7 @@ def _open(end: str, device: str, stack: ExitStack) -> socket.socket:
         ) from None
     sock.setblocking(False)
     for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
-        sock.setsockopt(socket.SOL_SOCKET, option, BUFFER)
+        sock.setsockopt(socket.SOL_SOCKET, option, SOCKET_BUFFER_SIZE)
     return sock
 
 
@@ -125,7 +125,7 @@ class _Exchange:
         with ThreadPoolExecutor(1) as thread:
             # Entering a network namespace affects only the calling thread, so a temporary thread opens the
             # sockets.
-            self._sockets = thread.submit(_open_all, topology, absent, stack).result()
+            self._sockets = thread.submit(_open_sockets, topology, absent, stack).result()
         self._macs: dict[str, bytes] = {end: sock.getsockname()[4] for end, sock in self._sockets.items()}
         self._nonce = secrets.token_bytes(12)
         self.heard: set[Pair] = set()
@@ -140,8 +140,8 @@ class _Exchange:
         end_of_round = time.monotonic() + seconds
         while (remaining := end_of_round - time.monotonic()) > 0:
             for key, _ in self._selector.select(remaining):
-                for frame, _ in received(cast(socket.socket, key.fileobj)):
-                    self._hear(key.data, frame)
+                for frame, _ in receive_pending(cast(socket.socket, key.fileobj)):
+                    self._record_frame(key.data, frame)
 
     def _send(self, end: str) -> None:
         source_mac = self._macs[end]
@@ -150,13 +150,13 @@ class _Exchange:
             with ignore_transient_errors():
                 self._sockets[end].send(frame.ljust(MIN_FRAME, b"\0"))
 
-    def _hear(self, end: str, frame: bytes) -> None:
-        nonce, name = frame[_HEADER:_NAME], frame[_NAME:]
+    def _record_frame(self, end: str, frame: bytes) -> None:
+        nonce, name = frame[_NONCE_OFFSET:_NAME_OFFSET], frame[_NAME_OFFSET:]
         if nonce == self._nonce and (sender := name.split(b"\0")[0].decode()) != end:
             self.heard.add((sender, end))
 
 
-def received(sock: socket.socket) -> Iterator[tuple[bytes, tuple[Any, ...]]]:
+def receive_pending(sock: socket.socket) -> Iterator[tuple[bytes, tuple[Any, ...]]]:
     """Yield each packet that is waiting in the socket, together with the sender's address."""
     while True:
         try:

@@ -22,12 +22,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.probe import (
-    RETRY,
+    ARRIVAL_TIMEOUT,
+    RETRY_INTERVAL,
     SILENCE_TIMEOUT,
-    TIMEOUT,
     TRANSIENT_ERRORS,
     ignore_transient_errors,
-    received,
+    receive_pending,
 )
 from vswitchctl.diagnostics.verification.reachability import Family, first_addresses
 from vswitchctl.drivers.netns import enter
@@ -52,7 +52,7 @@ A new IPv6 address is unusable for a few seconds.
 """
 
 BACKLOG = 1024
-SOCKETS = 65536
+MAX_OPEN_FILES = 65536
 """The probe raises its limit of open files to this number, because each connection needs a socket."""
 
 _HEADER = struct.Struct("!4s8sI")
@@ -83,7 +83,9 @@ class ProbeReplies:
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
 
 
-def asks(topology: Topology, questions: Iterable[tuple[str, str, Traffic]]) -> dict[ProbeRequest, list[str]]:
+def build_probe_requests(
+    topology: Topology, questions: Iterable[tuple[str, str, Traffic]]
+) -> dict[ProbeRequest, list[str]]:
     """Map each distinct probe request to the endpoints that it tests.
 
     A request tests several endpoints if tenants use the same IP addresses.
@@ -106,7 +108,7 @@ def probe_traffic(
     *,
     absent: Collection[str] = (),
     quiet: float = SILENCE_TIMEOUT,
-    timeout: float = TIMEOUT,
+    timeout: float = ARRIVAL_TIMEOUT,
 ) -> ProbeReplies:
     """Send all probe requests concurrently, and return the replies.
 
@@ -117,12 +119,12 @@ def probe_traffic(
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
-    _raise_limit()
+    _raise_open_file_limit()
     with ExitStack() as stack:
         exchange = _Exchange(topology, questions, absent, stack)
         start = time.monotonic()
         while True:
-            exchange.round(RETRY)
+            exchange.round(RETRY_INTERVAL)
             observed = exchange.heard
             complete = all(
                 observed.answered.get(request, set()).issuperset(ends)
@@ -137,9 +139,9 @@ def _family(traffic: Traffic) -> Family:
     return 4 if traffic.version == 4 else 6
 
 
-def _raise_limit() -> None:
+def _raise_open_file_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    limit = SOCKETS if hard == resource.RLIM_INFINITY else min(hard, SOCKETS)
+    limit = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
     if soft < limit:
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
@@ -155,7 +157,7 @@ class _Exchange:
         stack: ExitStack,
     ) -> None:
         self.heard = ProbeReplies()
-        self._asks = list(questions)
+        self._requests = list(questions)
         self._nonce = secrets.token_bytes(8)
         self._ident = secrets.randbelow(1 << 16)
         self._source_ports = source_ports(topology)
@@ -165,7 +167,7 @@ class _Exchange:
         ]
         self._replied: set[int] = set()
         self._senders: dict[tuple[str, int, int], socket.socket] = {}
-        self._connects: dict[int, socket.socket] = {}
+        self._unconnected_sockets: dict[int, socket.socket] = {}
         self._stack = stack
         self._selector = stack.enter_context(selectors.DefaultSelector())
         endpoints = topology.endpoints()
@@ -176,17 +178,17 @@ class _Exchange:
             if (
                 isinstance(topology.nodes[node], Namespace)
                 and node not in absent
-                and (end in targets or any(request.source == end for request in self._asks))
+                and (end in targets or any(request.source == end for request in self._requests))
             ):
                 by_node.setdefault(node, []).append(end)
         ports: list[tuple[Family, int, int]] = sorted(
             {
                 (_family(request.traffic), request.traffic.protocol, request.traffic.port)
-                for request in self._asks
+                for request in self._requests
             }
         )
         requests_by_source: dict[str, list[int]] = {}
-        for number, request in enumerate(self._asks):
+        for number, request in enumerate(self._requests):
             requests_by_source.setdefault(request.source, []).append(number)
             if request.traffic.protocol not in PROBE_PROTOCOLS:
                 self.heard.unasked[request] = (
@@ -198,10 +200,10 @@ class _Exchange:
             for node, ends in by_node.items():
                 thread.submit(enter, node).result()
                 for end in ends:
-                    socket_factory = _Opening(end, endpoints[end], stack)
+                    socket_factory = _SocketFactory(end, endpoints[end], stack)
                     thread.submit(self._open, socket_factory, ports, requests_by_source.get(end, [])).result()
 
-    def _open(self, opening: _Opening, ports: list[tuple[Family, int, int]], idents: list[int]) -> None:
+    def _open(self, opening: _SocketFactory, ports: list[tuple[Family, int, int]], idents: list[int]) -> None:
         """Open the sockets with which an endpoint receives and sends probes.
 
         The calling thread must be in the endpoint's namespace.
@@ -210,29 +212,29 @@ class _Exchange:
         for version in opening.addresses:
             sock = opening.raw(version)
             self._senders[end, version, ECHO[version]] = sock
-            self._watch(sock, self._ping, end, version)
+            self._watch(sock, self._read_icmp, end, version)
             udp = opening.bound(version, socket.SOCK_DGRAM, self._source_ports)
             self._senders[end, version, UDP] = udp
-            self._watch(udp, self._answer, end, version)
+            self._watch(udp, self._read_udp_replies, end, version)
         for family, protocol, port in ports:
             if family in opening.addresses and protocol in (TCP, UDP):
                 kind = socket.SOCK_STREAM if protocol == TCP else socket.SOCK_DGRAM
                 self._listen(opening, family, kind, port)
         for number in idents:
-            traffic = self._asks[number].traffic
+            traffic = self._requests[number].traffic
             if traffic.protocol == TCP and traffic.version in opening.addresses:
-                self._connects[number] = opening.bound(
+                self._unconnected_sockets[number] = opening.bound(
                     traffic.version, socket.SOCK_STREAM, self._source_ports
                 )
 
-    def _listen(self, opening: _Opening, version: Family, kind: socket.SocketKind, port: int) -> None:
+    def _listen(self, opening: _SocketFactory, version: Family, kind: socket.SocketKind, port: int) -> None:
         try:
             sock = opening.bound(version, kind, range(port, port + 1))
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
             protocol = TCP if kind is socket.SOCK_STREAM else UDP
-            for request in self._asks:
+            for request in self._requests:
                 if (request.address, request.traffic.protocol, request.traffic.port) == (
                     opening.addresses[version], protocol, port,
                 ):  # fmt: skip
@@ -244,14 +246,14 @@ class _Exchange:
             sock.listen(BACKLOG)
             self._watch(sock, self._accept, opening.end, version)
         else:
-            self._watch(sock, self._serve, opening.end, version)
+            self._watch(sock, self._reply_to_udp, opening.end, version)
 
     def _watch(self, sock: socket.socket, take: object, end: str, version: int) -> None:
         self._selector.register(sock, selectors.EVENT_READ, (take, end, version))
 
     def round(self, seconds: float) -> None:
         """Send each request that has no reply yet, and then handle incoming packets for the given time."""
-        for number, request in enumerate(self._asks):
+        for number, request in enumerate(self._requests):
             if request not in self.heard.answered and request not in self.heard.unasked:
                 with ignore_transient_errors():
                     self._send(number, request)
@@ -276,12 +278,12 @@ class _Exchange:
 
         One successful start is enough, because the kernel retransmits lost packets.
         """
-        sock = self._connects.get(number)
+        sock = self._unconnected_sockets.get(number)
         if sock is None:
             return
         code = sock.connect_ex((ask.address, ask.traffic.port))
         if code in (0, errno.EINPROGRESS):
-            del self._connects[number]
+            del self._unconnected_sockets[number]
             self._selector.register(sock, selectors.EVENT_READ, (self._told, number, 0))
         elif code not in TRANSIENT_ERRORS:
             self.heard.unasked[ask] = (
@@ -314,49 +316,49 @@ class _Exchange:
             with ignore_transient_errors():
                 sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
 
-    def _serve(self, sock: socket.socket, end: str, _version: int) -> None:
-        for data, peer in received(sock):
+    def _reply_to_udp(self, sock: socket.socket, end: str, _version: int) -> None:
+        for data, peer in receive_pending(sock):
             if (parsed := self._parse(data)) is not None:
                 with ignore_transient_errors():
                     sock.sendto(_HEADER.pack(_MAGIC, self._nonce, parsed[0]) + end.encode(), peer)
 
-    def _answer(self, sock: socket.socket, _end: str, _version: int) -> None:
-        for data, _ in received(sock):
+    def _read_udp_replies(self, sock: socket.socket, _end: str, _version: int) -> None:
+        for data, _ in receive_pending(sock):
             if (parsed := self._parse(data)) is not None:
                 self._note(*parsed)
 
-    def _ping(self, sock: socket.socket, end: str, version: int) -> None:
+    def _read_icmp(self, sock: socket.socket, end: str, version: int) -> None:
         """Record the echo requests and the echo replies that an endpoint's raw socket has received.
 
         The kernel itself replies to the requests.
         """
-        for packet, _ in received(sock):
+        for packet, _ in receive_pending(sock):
             message = packet[(packet[0] & 0xF) * 4 :] if version == 4 else packet
             parsed = self._parse(message[8:])
             if parsed is None:
                 continue
             if message[0] == ECHO[version]:
                 self._pinged.setdefault(parsed[0], set()).add(end)
-            elif message[0] == ECHO_REPLY[version] and self._asks[parsed[0]].source == end:
+            elif message[0] == ECHO_REPLY[version] and self._requests[parsed[0]].source == end:
                 self._replied.add(parsed[0])
             if parsed[0] in self._replied:
                 for name in self._pinged.get(parsed[0]) or self._absent_targets[parsed[0]]:
                     self._note(parsed[0], name)
 
     def _note(self, number: int, name: str) -> None:
-        self.heard.answered.setdefault(self._asks[number], set()).add(name)
+        self.heard.answered.setdefault(self._requests[number], set()).add(name)
 
     def _parse(self, data: bytes) -> tuple[int, str] | None:
         """Return the request index and the endpoint name in a payload, or None if it is not from this run."""
         if len(data) < _HEADER.size:
             return None
         magic, nonce, number = _HEADER.unpack_from(data)
-        if magic != _MAGIC or nonce != self._nonce or number >= len(self._asks):
+        if magic != _MAGIC or nonce != self._nonce or number >= len(self._requests):
             return None
         return number, data[_HEADER.size :].decode()
 
 
-class _Opening:
+class _SocketFactory:
     """A factory for the sockets of one endpoint.
 
     The calling thread must be in the endpoint's namespace. Closing `stack` closes the sockets.
@@ -369,7 +371,7 @@ class _Opening:
         self._stack = stack
 
     def raw(self, version: Family) -> socket.socket:
-        return self._bound(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, 0)
+        return self._bind_socket(version, socket.SOCK_RAW, ICMP if version == 4 else ICMPV6, 0)
 
     def bound(self, version: int, kind: socket.SocketKind, ports: range) -> socket.socket:
         """Return a socket that is bound to the endpoint's first address and to a free port in `ports`.
@@ -377,9 +379,9 @@ class _Opening:
         Raise OSError with EADDRINUSE if all of the ports are in use.
         """
         family: Family = 4 if version == 4 else 6
-        for port in _shuffled(ports):
+        for port in _rotate_randomly(ports):
             try:
-                return self._bound(family, kind, 0, port)
+                return self._bind_socket(family, kind, 0, port)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE or len(ports) == 1:
                     raise
@@ -391,7 +393,9 @@ class _Opening:
             ),
         )
 
-    def _bound(self, version: Family, kind: socket.SocketKind, protocol: int, port: int) -> socket.socket:
+    def _bind_socket(
+        self, version: Family, kind: socket.SocketKind, protocol: int, port: int
+    ) -> socket.socket:
         family = socket.AF_INET if version == 4 else socket.AF_INET6
         with ExitStack() as attempt:
             sock = attempt.enter_context(socket.socket(family, kind, protocol))
@@ -418,7 +422,7 @@ class _Opening:
             return sock
 
 
-def _shuffled(ports: range) -> Iterator[int]:
+def _rotate_randomly(ports: range) -> Iterator[int]:
     """Yield all ports of a range, starting at a random port and wrapping around."""
     first = secrets.randbelow(len(ports))
     yield from ports[first:]

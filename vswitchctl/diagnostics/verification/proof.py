@@ -15,34 +15,39 @@ from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
-from vswitchctl.diagnostics.tracing.packet import answer_mac
+from vswitchctl.diagnostics.tracing.packet import reply_destination_mac
 from vswitchctl.diagnostics.tracing.path import Command, TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assumptions import assumptions
-from vswitchctl.diagnostics.verification.batches import Following, trace_in_batches
+from vswitchctl.diagnostics.verification.batches import TraceGenerator, trace_in_batches
 from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
 from vswitchctl.diagnostics.verification.expected_matrix import (
     ExpectedMatrix,
     deciding_entity,
-    ends_of,
-    in_words,
+    explain_verdict,
+    select_endpoints,
 )
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
-from vswitchctl.diagnostics.verification.outside import OutsideWay, outside_view, outside_ways
+from vswitchctl.diagnostics.verification.outside import NatPath, find_nat_paths, outside_view
 from vswitchctl.diagnostics.verification.packets import (
-    APART,
+    ISOLATION_REASONS,
     SentPacket,
+    build_flooded_frames,
     first_packet,
-    floods,
     incoming_packet,
     macs,
     outgoing_packet,
 )
 from vswitchctl.diagnostics.verification.protections import site_protections
-from vswitchctl.diagnostics.verification.sample import Sample, SampledPacket, by_bridge, chosen
+from vswitchctl.diagnostics.verification.sample import (
+    Sample,
+    SampledPacket,
+    choose_sample,
+    group_by_policy_and_bridge,
+)
 from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import UserError
@@ -63,16 +68,16 @@ from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
-PROGRESS = 200
+PACKETS_PER_PROGRESS_REPORT = 200
 """The verification reports its progress each time it has traced this many packets."""
 
-SHOWN_UNPROVEN = 20
+MAX_UNPROVEN_REASONS = 20
 
 MAX_OUTSIDE_PATHS = 500
 """A verification traces at most this many NAT paths, inbound and outbound together."""
 
 
-class _Found(NamedTuple):
+class _TraceOutcome(NamedTuple):
     """The result of tracing a packet.
 
     `delivered` is true if the packet and its reply both arrive. `said` is the decision about the path in
@@ -113,7 +118,7 @@ class VerifyService:
         self._loop = loop
         self._commands = commands
         self._peers = peers
-        self._whole = whole
+        self._read_all_topologies = whole
         self._protections = protections
         self._health = health
 
@@ -126,12 +131,17 @@ class VerifyService:
         last_pass = self._loop.snapshot().last_pass
         faults = SiteFaults(self._loop.host, self._health, self._peers)
         hosts = Hosts(
-            self._flows.names(), last_pass.desired.cookies, self._commands, self._peers, self._whole, faults
+            self._flows.names(),
+            last_pass.desired.cookies,
+            self._commands,
+            self._peers,
+            self._read_all_topologies,
+            faults,
         )
         stored = hosts.topology(request.topology)
         matrix = ExpectedMatrix(stored.topology)
-        sources, targets = ends_of(matrix, request.source), ends_of(matrix, request.to)
-        sample = chosen(matrix, sources, targets, request.limit)
+        sources, targets = select_endpoints(matrix, request.source), select_endpoints(matrix, request.to)
+        sample = choose_sample(matrix, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
         proof = _Proof(hosts, switches, stored, matrix)
         yield from proof.run(sample, sources, targets)
@@ -171,16 +181,16 @@ class _Proof:
         self._hosts = hosts
         self._switches = switches
         self._stored = stored
-        self._implied = implied
+        self._matrix = implied
         self._judge = Judge(switches.names, hosts.owners)
         self._mtus = network_mtus(stored.topology)
-        self._places: dict[str, Sender | UserError] = {}
+        self._senders: dict[str, Sender | UserError] = {}
         self._unproven: dict[str, int] = {}
         self._traces = 0
         self._asked = 0
-        self._beyond = 0
+        self._incomplete_count = 0
         self.done = 0
-        self.outside: list[OutsideWay] = []
+        self.outside: list[NatPath] = []
         self.differences: list[DifferenceView] = []
         self.isolation = Isolation(stored, implied, self._judge)
         self.blocked = BlockedPairs()
@@ -188,25 +198,25 @@ class _Proof:
         self.mirror_ports: set[str] = set()
 
     def run(self, sample: Sample, sources: Sequence[str], targets: Sequence[str]) -> Iterator[VerifyProgress]:
-        traces = [self._counted(packet.source, self._ask_pair(packet)) for packet in sample.questions]
-        senders = [group[0].end for group in by_bridge(self._implied, sources)]
+        traces = [self._counted(packet.source, self._verify_pair(packet)) for packet in sample.questions]
+        senders = [group[0].end for group in group_by_policy_and_bridge(self._matrix, sources)]
         traces += [self._counted(end, self._flood(end), questions=0) for end in senders]
         traces += [
-            self._noting_stopped_hosts(_pair_of(way), self._outside(way))
+            self._noting_stopped_hosts(_pair_of(way), self._verify_nat_path(way))
             for way in self._ways(sources, targets)
         ]
         self.isolation.begin(sources, targets)
         total = len(traces)
         yield VerifyProgress(done=0, total=total)
-        for _ in trace_in_batches(traces, self._many, self._refused):
+        for _ in trace_in_batches(traces, self._run_commands, self._record_unproven):
             self.done += 1
-            if self.done % PROGRESS == 0:
+            if self.done % PACKETS_PER_PROGRESS_REPORT == 0:
                 yield VerifyProgress(done=self.done, total=total)
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
 
-    def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[OutsideWay]:
+    def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths of the selected endpoints, up to the limit of `MAX_OUTSIDE_PATHS`."""
-        nat_paths = outside_ways(self._stored.topology)
+        nat_paths = find_nat_paths(self._stored.topology)
         self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
@@ -216,7 +226,7 @@ class _Proof:
             self._unproven[reason] = len(self.outside) - MAX_OUTSIDE_PATHS
         return self.outside[:MAX_OUTSIDE_PATHS]
 
-    def _outside(self, way: OutsideWay) -> Following[bool]:
+    def _verify_nat_path(self, way: NatPath) -> TraceGenerator[bool]:
         """Trace a packet along a NAT path, and record a difference if the result is not as declared.
 
         Raise UserError if the result depends on which host is the active gateway host.
@@ -224,7 +234,7 @@ class _Proof:
         topology = self._stored.topology
         outer = topology.routers[way.router].outside or ""
         uplinks = uplinks_of(topology, outer)
-        inner = self._place(way.end)
+        inner = self._locate_endpoint(way.end)
         if way.incoming and len(uplinks) != 1:
             raise UserError(
                 "several hosts share the physical LAN, so any of them might receive the packets for an "
@@ -253,14 +263,16 @@ class _Proof:
             nat_addresses = [int(IPv4Address(translation.after[0])) for translation in walk.translations]
             is_correct = is_correct and any(address in way.addresses for address in nat_addresses)
         if not is_correct:
-            self.differences.append(self._missing(way, walk))
+            self.differences.append(self._nat_difference(way, walk))
         return True
 
     def _mtu(self, endpoint: Sender) -> int:
         interface = endpoint.topology.interface(endpoint.end)
         return (interface.mtu if interface else None) or self._mtus[endpoint.network]
 
-    def _noting_stopped_hosts(self, pair: tuple[str, str], following: Following[bool]) -> Following[bool]:
+    def _noting_stopped_hosts(
+        self, pair: tuple[str, str], following: TraceGenerator[bool]
+    ) -> TraceGenerator[bool]:
         """Run a trace, and record its endpoint pair as blocked if the path leads to a host that is down."""
         try:
             return (yield from following)
@@ -269,7 +281,7 @@ class _Proof:
                 self.blocked.add(error.fault, *pair)
             raise
 
-    def _missing(self, way: OutsideWay, walk: Walk) -> DifferenceView:
+    def _nat_difference(self, way: NatPath, walk: Walk) -> DifferenceView:
         return DifferenceView(
             source="outside" if way.incoming else way.end,
             to=way.end if way.incoming else "outside",
@@ -287,29 +299,31 @@ class _Proof:
 
     def view(self, sample: Sample) -> ProofView:
         lines = [f"{counted(count, 'packet')}: {reason}" for reason, count in sorted(self._unproven.items())]
-        omitted = len(lines) - SHOWN_UNPROVEN
+        omitted = len(lines) - MAX_UNPROVEN_REASONS
         if omitted > 0:
             lines = [
-                *lines[:SHOWN_UNPROVEN],
+                *lines[:MAX_UNPROVEN_REASONS],
                 f"{omitted} more reasons are not shown; to see them, select fewer sources with --from",
             ]
         return ProofView(
             asked=self._asked,
             of=sample.of,
             traces=self._traces,
-            beyond=self._beyond,
+            beyond=self._incomplete_count,
             sample=sample.words,
             unproven=tuple(lines),
         )
 
-    def _many(self, commands: Sequence[Command]) -> list[str | UserError]:
+    def _run_commands(self, commands: Sequence[Command]) -> list[str | UserError]:
         self._traces += len(commands)
         return self._switches.many(commands)
 
-    def _refused(self, error: UserError) -> None:
+    def _record_unproven(self, error: UserError) -> None:
         self._unproven[error.message] = self._unproven.get(error.message, 0) + 1
 
-    def _counted(self, source: str, following: Following[bool], questions: int = 1) -> Following[bool]:
+    def _counted(
+        self, source: str, following: TraceGenerator[bool], questions: int = 1
+    ) -> TraceGenerator[bool]:
         """Run a trace, and count it as incomplete if it is cut off or a host on the path is unavailable.
 
         The packet of an incomplete trace might reach any tenant.
@@ -317,30 +331,30 @@ class _Proof:
         try:
             return (yield from following)
         except (HostUnavailable, TraceCutOff):
-            self._beyond += questions
+            self._incomplete_count += questions
             self.isolation.lose(source)
             raise
 
-    def _place(self, end: str) -> Sender:
+    def _locate_endpoint(self, end: str) -> Sender:
         """Return the bridge and the port of an endpoint.
 
         Raise HostUnavailable if the endpoint's host cannot be queried, and UserError if the endpoint is
         disconnected.
         """
-        if end not in self._places:
+        if end not in self._senders:
             try:
                 names = self._switches.cross(split_end(end)[0])
-                self._places[end] = find_sender(names, f"{self._stored.topology.name}/{end}")
+                self._senders[end] = find_sender(names, f"{self._stored.topology.name}/{end}")
             except UserError as error:
-                self._places[end] = error
-        sender = self._places[end]
+                self._senders[end] = error
+        sender = self._senders[end]
         if isinstance(sender, UserError):
             raise sender
         return sender
 
-    def _flood(self, end: str) -> Following[bool]:
-        source, host_error = self._place(end), None
-        for packet in floods(source):
+    def _flood(self, end: str) -> TraceGenerator[bool]:
+        source, host_error = self._locate_endpoint(end), None
+        for packet in build_flooded_frames(source):
             try:
                 yield from self._follow(source, None, packet)
             except (HostUnavailable, TraceCutOff) as error:
@@ -349,21 +363,21 @@ class _Proof:
             raise host_error
         return True
 
-    def _ask_pair(self, question: SampledPacket) -> Following[bool]:
-        if self._implied.verdicts(question.source, question.to)[question.traffic].reaches:
-            return self._noting_stopped_hosts((question.source, question.to), self._ask(question))
-        return self._ask(question)
+    def _verify_pair(self, question: SampledPacket) -> TraceGenerator[bool]:
+        if self._matrix.verdicts(question.source, question.to)[question.traffic].reaches:
+            return self._noting_stopped_hosts((question.source, question.to), self._verify_packet(question))
+        return self._verify_packet(question)
 
-    def _ask(self, question: SampledPacket) -> Following[bool]:
-        source, to = self._place(question.source), self._place(question.to)
+    def _verify_packet(self, question: SampledPacket) -> TraceGenerator[bool]:
+        source, to = self._locate_endpoint(question.source), self._locate_endpoint(question.to)
         if source.via and source.via == to.via:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
-        traffic = self._implied.traffic[question.traffic]
-        verdict = self._implied.verdicts(question.source, question.to)[question.traffic]
-        one_way = verdict.why in APART or not traffic.version
+        traffic = self._matrix.traffic[question.traffic]
+        verdict = self._matrix.verdicts(question.source, question.to)[question.traffic]
+        one_way = verdict.why in ISOLATION_REASONS or not traffic.version
         outcome = None
-        for mac in macs(self._implied, source, to, traffic, verdict):
-            outcome = yield from self._there_and_back(
+        for mac in macs(self._matrix, source, to, traffic, verdict):
+            outcome = yield from self._trace_round_trip(
                 source, to, first_packet(traffic, source, to, mac), one_way
             )
             if outcome.delivered:
@@ -375,39 +389,39 @@ class _Proof:
             self.blocked.add(outcome.loss.fault, question.source, question.to)
         return True
 
-    def _there_and_back(
+    def _trace_round_trip(
         self, source: Sender, to: Sender, packet: SentPacket, one_way: bool
-    ) -> Following[_Found]:
-        forth = yield from self._way(source, to, packet)
+    ) -> TraceGenerator[_TraceOutcome]:
+        forth = yield from self._trace_direction(source, to, packet)
         if not forth.delivered or one_way:
             return forth
         version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
-        gateway = self._implied.by_gateway(to.end, source.end, version)
+        gateway = self._matrix.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
         if forth.walk.translations:  # The receiver replies to the address that NAT gave to the sender.
             packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-            mac = answer_mac(to, packet.fields["nw_src"], source, packet)
-        reply = yield from self._way(to, source, packet.turned(to, mac), forth.walk)
+            mac = reply_destination_mac(to, packet.fields["nw_src"], source, packet)
+        reply = yield from self._trace_direction(to, source, packet.turned(to, mac), forth.walk)
         return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
 
-    def _way(
+    def _trace_direction(
         self, source: Sender, to: Sender, packet: SentPacket, request: Walk | None = None
-    ) -> Following[_Found]:
+    ) -> TraceGenerator[_TraceOutcome]:
         walk = yield from self._follow(source, to.end, packet, request)
         decision = self._judge.judge(
             walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), True)
         )
         if decision.verdict == "elsewhere":
-            _refuse_moved(to, packet, walk)
+            _reject_moved_virtual_ip(to, packet, walk)
         # The path must carry the largest packet that both endpoints accept.
         losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)), packet.ip_version)
-        return _Found(
+        return _TraceOutcome(
             decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
         )
 
     def _follow(
         self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
-    ) -> Following[Walk]:
+    ) -> TraceGenerator[Walk]:
         """Trace every branch of a packet's path to its end.
 
         If the packet is a reply, `request` is the path of the request. Raise HostUnavailable if a branch
@@ -425,7 +439,12 @@ class _Proof:
 
         zone_states, translations = (reply_states(request), request.translations) if request else ({}, ())
         walker = Walker(
-            _nothing_known, self._switches.names, packet, zone_states, cross=cross, translations=translations
+            _empty_conntrack_dump,
+            self._switches.names,
+            packet,
+            zone_states,
+            cross=cross,
+            translations=translations,
         )
         walk = yield from walker.asking(source.bridge, source.port)
         self.unresolved.update(walk.unresolved)
@@ -440,11 +459,11 @@ class _Proof:
             raise host_errors[0]
         return walk
 
-    def _difference(self, question: SampledPacket, outcome: _Found) -> DifferenceView:
-        matrix = self._implied
+    def _difference(self, question: SampledPacket, outcome: _TraceOutcome) -> DifferenceView:
+        matrix = self._matrix
         source, to = matrix.endpoints[question.source], matrix.endpoints[question.to]
         verdict = matrix.verdicts(question.source, question.to)[question.traffic]
-        foreign_step = self._stranger(outcome)
+        foreign_step = self._find_foreign_step(outcome)
         by_mirror = not outcome.delivered and outcome.walk.mirror_ports
         sentence = outcome.said.sentence
         decided = outcome.said.decided if foreign_step is None else foreign_step
@@ -468,14 +487,14 @@ class _Proof:
             to=question.to,
             traffic=matrix.traffic[question.traffic].text,
             expected=verdict.reaches,
-            reason=in_words(verdict, source, to),
+            reason=explain_verdict(verdict, source, to),
             line=line_of(self._stored, deciding_entity(verdict, source, to), verdict.rule),
             shown_by="trace",
             found=sentence,
             decided=hop,
         )
 
-    def _stranger(self, outcome: _Found) -> int | None:
+    def _find_foreign_step(self, outcome: _TraceOutcome) -> int | None:
         """Return the first step on the path whose flow vswitchctl did not install, or None."""
         walk = outcome.walk
         ends = [*walk.reached.values(), *walk.ends] if outcome.delivered else walk.ends
@@ -486,11 +505,11 @@ class _Proof:
         return None
 
 
-def _pair_of(way: OutsideWay) -> tuple[str, str]:
+def _pair_of(way: NatPath) -> tuple[str, str]:
     return ("outside", way.end) if way.incoming else (way.end, "outside")
 
 
-def _refuse_moved(to: Sender, packet: SentPacket, walk: Walk) -> None:
+def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:
     """Raise UserError if the destination address is a virtual IP that another interface holds."""
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
@@ -501,6 +520,6 @@ def _refuse_moved(to: Sender, packet: SentPacket, walk: Walk) -> None:
         )
 
 
-def _nothing_known(*_: str) -> str:
+def _empty_conntrack_dump(*_: str) -> str:
     """Return an empty conntrack dump, so that every traced packet opens a new connection."""
     return ""

@@ -12,7 +12,7 @@ from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.placement import is_here, is_switch, placement
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, ProtectionView
 
@@ -50,7 +50,7 @@ def site_protections(
         for place in places
         if not is_switch(place) and not is_here(place, host, stored.home)
     }
-    request = Question(f"{API}/protections", (("topology", name),))
+    request = PeerRequest(f"{API}/protections", (("topology", name),))
     replies = {} if peers is None else peers.ask_all(request, remote_hosts - silent)
     reasons = dict.fromkeys(remote_hosts - replies.keys(), "the host's daemon does not reply")
     for remote_host, reply in replies.items():

@@ -34,18 +34,20 @@ class Sample:
     words: str = ""
 
 
-def chosen(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int) -> Sample:
+def choose_sample(
+    implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
+) -> Sample:
     """Choose at most `limit` packets to trace between the sources and the targets.
 
     If there are too many packets, the endpoints are grouped by policy and bridge, and one endpoint pair
     represents each pair of groups. If there are still too many packets, every n-th packet is chosen. The
     choice is deterministic.
     """
-    total = _count(implied, sources, targets)
+    total = _count_packets(implied, sources, targets)
     if total <= limit:
         pairs = ((a, b) for a in sources for b in targets)
-        return Sample(tuple(_questions(implied, pairs)), total)
-    packets = list(_questions(implied, _representatives(implied, sources, targets)))
+        return Sample(tuple(_packets_for_pairs(implied, pairs)), total)
+    packets = list(_packets_for_pairs(implied, _representatives(implied, sources, targets)))
     description = (
         "endpoints are grouped by policy and bridge, and one endpoint pair is tested from each group to "
         "each group"
@@ -61,11 +63,11 @@ def chosen(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[st
     return Sample(tuple(packets), total, description)
 
 
-def _asked(verdicts: Sequence[Verdict]) -> list[int]:
+def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
     return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNTRACED_REASONS]
 
 
-def _count(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
+def _count_packets(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
     """Count the packets of a full verification from the class sizes, without visiting each pair."""
     groups: list[dict[tuple[int, str], int]] = [{}, {}]
     for node_counts, ends in zip(groups, (sources, targets), strict=True):
@@ -86,20 +88,21 @@ def _count(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[st
                 same_node_pairs.get((number, target_class), 0) + count * target_count
             )
     return sum(
-        (count * target_count - same_node_pairs.get((a, b), 0)) * len(_asked(implied.of_classes(a, b) or ()))
+        (count * target_count - same_node_pairs.get((a, b), 0))
+        * len(_traceable_traffic(implied.of_classes(a, b) or ()))
         for a, count in by_class[0].items()
         for b, target_count in by_class[1].items()
     )
 
 
-def _questions(implied: ExpectedMatrix, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
+def _packets_for_pairs(implied: ExpectedMatrix, pairs: Iterator[tuple[str, str]]) -> Iterator[SampledPacket]:
     for source, to in pairs:
         if implied.endpoints[source].node != implied.endpoints[to].node:
-            for number in _asked(implied.verdicts(source, to)):
+            for number in _traceable_traffic(implied.verdicts(source, to)):
                 yield SampledPacket(source, to, number)
 
 
-def by_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
+def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> list[list[PlacedEndpoint]]:
     """Group the endpoints that have the same policy and the same switch."""
     groups: dict[tuple[int, str], list[PlacedEndpoint]] = {}
     for end in ends:
@@ -115,8 +118,8 @@ def _representatives(
 
     The endpoints are grouped by policy and switch. The two endpoints of a pair belong to different nodes.
     """
-    targets_by_bridge = by_bridge(implied, targets)
-    for group in by_bridge(implied, sources):
+    targets_by_bridge = group_by_policy_and_bridge(implied, targets)
+    for group in group_by_policy_and_bridge(implied, sources):
         for target_group in targets_by_bridge:
             pair = next(
                 ((a.end, b.end) for a in group[:2] for b in target_group[:3] if a.node != b.node), None

@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.verification.expected_matrix import (
     Verdict,
     Why,
     deciding_entity,
-    in_words,
+    explain_verdict,
 )
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
@@ -30,7 +30,7 @@ class UnmetExpectation(NamedTuple):
     traffic: int
 
 
-def surprises(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
+def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
     """Yield the pairs of endpoints that contradict the topology's `expect` key, if the key is set.
 
     Two endpoints in the same `reachable` group must exchange some traffic in every IP version that both have.
@@ -47,14 +47,16 @@ def surprises(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
             continue  # `expect` does not cover one-way access through NAT.
         classes = implied.class_of[a], implied.class_of[b]
         if classes not in verdicts:
-            verdicts[classes] = _against(implied, implied.verdicts(a, b))
+            verdicts[classes] = _find_blocked_and_allowed(implied, implied.verdicts(a, b))
         missing, leaked = verdicts[classes]
         traffic_index = missing if (a, b) in expected_pairs else leaked
         if traffic_index is not None:
             yield UnmetExpectation(a, b, (a, b) in expected_pairs, traffic_index)
 
 
-def _against(implied: ExpectedMatrix, verdicts: Sequence[Verdict]) -> tuple[int | None, int | None]:
+def _find_blocked_and_allowed(
+    implied: ExpectedMatrix, verdicts: Sequence[Verdict]
+) -> tuple[int | None, int | None]:
     """Return the indexes of one blocked and one allowed kind of traffic for a pair of endpoints.
 
     The first index is None unless all traffic of a shared IP version is blocked. The second index is None if
@@ -73,7 +75,7 @@ def _against(implied: ExpectedMatrix, verdicts: Sequence[Verdict]) -> tuple[int 
     return None, reached
 
 
-UNCONNECTED = frozenset({Why.TENANT, Why.ADDRESS})
+UNCONNECTED_REASONS = frozenset({Why.TENANT, Why.ADDRESS})
 
 
 def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
@@ -103,21 +105,21 @@ def matrix_views(
         )
         for number in numbers
     )
-    return groups, tuple(_cells(stored, implied, numbers)), tuple(map(_traffic_view, implied.traffic))
+    return groups, tuple(_build_cells(stored, implied, numbers)), tuple(map(_traffic_view, implied.traffic))
 
 
 def _traffic_view(traffic: object) -> TrafficView:
     return TrafficView.model_validate(traffic, from_attributes=True)
 
 
-def _cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> Iterator[CellView]:
+def _build_cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]) -> Iterator[CellView]:
     for index, a in enumerate(numbers):
         for to, b in enumerate(numbers):
             pair = next(implied.pairs_of(a, b), None)
             if pair is None:
                 continue
             verdicts = implied.verdicts(*pair)
-            if all(verdict.why in UNCONNECTED for verdict in verdicts):
+            if all(verdict.why in UNCONNECTED_REASONS for verdict in verdicts):
                 continue
             lines = [decided_by(stored, implied, pair, verdict) for verdict in verdicts]
             yield CellView(
@@ -137,7 +139,7 @@ def decided_by(
     """Return the explanation of a verdict, and the 'file:line' of the declaration that caused it."""
     source, to = implied.endpoints[pair[0]], implied.endpoints[pair[1]]
     entity = deciding_entity(verdict, source, to)
-    return in_words(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
+    return explain_verdict(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
 
 
 def expectation_views(
@@ -148,7 +150,7 @@ def expectation_views(
     VMs that joined a network through libvirt are ignored, because the file does not declare them.
     """
     declared = stored.declared.endpoints().keys()
-    for unmet in surprises(implied):
+    for unmet in find_unmet_expectations(implied):
         if unmet.source in declared & sources and unmet.to in declared & targets:
             pair = unmet.source, unmet.to
             verdict = implied.verdicts(*pair)[unmet.traffic]

@@ -8,7 +8,7 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.pipeline.conntrack_text import parse_connections
 
-FEW_ZONES = 8
+MAX_SEPARATE_DUMPS = 8
 """Up to this many conntrack zones are dumped separately.
 
 For more zones, the whole table is dumped once, because the userspace datapath scans its whole table for every
@@ -16,7 +16,7 @@ dump.
 """
 
 
-def connections_in(
+def dump_connections(
     zones: Collection[int], kind: str, appctl: Callable[..., str], protocol: str = ""
 ) -> Iterator[Connection]:
     """Yield the conntrack entries of the given zones, possibly with entries of other zones.
@@ -24,7 +24,7 @@ def connections_in(
     `kind` is the datapath type. An empty `protocol` selects all protocols. Raises Unreachable or UserError if
     the dump fails.
     """
-    selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= FEW_ZONES else [[]]
+    selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= MAX_SEPARATE_DUMPS else [[]]
     for selector in selectors:
         text = appctl("dpctl/dump-conntrack", "-s", f"{kind}@ovs-{kind}", *selector)
         try:

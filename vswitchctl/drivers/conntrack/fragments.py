@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-DEFAULT, LOWEST = 1200, 400
+DEFAULT_MIN_FRAGMENT_BYTES, LOWEST_MIN_FRAGMENT_BYTES = 1200, 400
 """The default and the lowest setting for the minimum fragment size, in bytes with the IP header.
 
 Conntrack treats a smaller fragment as invalid, unless it is the last fragment of its packet.
@@ -23,5 +23,5 @@ def allow_small_fragments(appctl: Callable[..., str]) -> None:
     Raises Unreachable if ovs-vswitchd does not reply, and UserError if there is no userspace datapath.
     """
     size_match = re.search(r"min v4 frag size: (\d+)", appctl("dpctl/ipf-get-status", _DATAPATH))
-    if size_match is not None and int(size_match[1]) == DEFAULT:
-        appctl("dpctl/ipf-set-min-frag", _DATAPATH, "v4", str(LOWEST))
+    if size_match is not None and int(size_match[1]) == DEFAULT_MIN_FRAGMENT_BYTES:
+        appctl("dpctl/ipf-set-min-frag", _DATAPATH, "v4", str(LOWEST_MIN_FRAGMENT_BYTES))

@@ -20,15 +20,23 @@ from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_CREATE, NLM_F_R
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_CTNETLINK
 from pyroute2.netlink.nfnetlink import nfctsocket as ct
 
-from vswitchctl.drivers.conntrack.packed import ANSWER, ECHO, Columns, Shape, by_shape, ends, slot
+from vswitchctl.drivers.conntrack.packed import (
+    ECHO_REPLY_TYPES,
+    ECHO_REQUEST_TYPES,
+    Columns,
+    Shape,
+    group_by_shape,
+    slot,
+    tuple_columns,
+)
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.message import ATTRIBUTE, HEADER, NLA_F_NESTED, numbers
-from vswitchctl.model.state.conntrack import NUMBERS, UDP_TIMEOUT, Connection
+from vswitchctl.drivers.netlink.message import ATTRIBUTE, HEADER, NLA_F_NESTED, attribute_numbers
+from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS, UDP_TIMEOUT, Connection
 from vswitchctl.pipeline.actions import size
 from vswitchctl.pipeline.layout import Layout, Part
 
 CTA, TUPLE, IP, PROTO, INFO, TCP, NAT, PORTS = (
-    numbers(kind)
+    attribute_numbers(kind)
     for kind in (
         ct.nfct_msg,
         ct.nfct_msg.cta_tuple,
@@ -41,13 +49,13 @@ CTA, TUPLE, IP, PROTO, INFO, TCP, NAT, PORTS = (
     )
 )
 
-SECONDS = {"tcp": 432000, "udp": UDP_TIMEOUT, "icmp": 30, "icmpv6": 30}
+IDLE_TIMEOUTS = {"tcp": 432000, "udp": UDP_TIMEOUT, "icmp": 30, "icmpv6": 30}
 """The idle timeout of a conntrack entry in seconds, for each protocol.
 
 Except for UDP, the values are the kernel's defaults (nf_conntrack-sysctl).
 """
 
-WINDOW_UNKNOWN = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
+LIBERAL_TCP_FLAGS = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
 """These flags turn off TCP window checks for a connection whose handshake the kernel did not see.
 
 The window scale of such a connection is unknown. Without the flags, packets beyond the unscaled window would
@@ -63,31 +71,33 @@ def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
     and timeout are updated. Raises ApplyError if the kernel does not reply, and OSError if the kernel has no
     conntrack.
     """
-    shapes, untransferable = by_shape(connections)
+    shapes, untransferable = group_by_shape(connections)
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
-        errors = _send(channel, shapes, zone, create=True)
+        errors = _send_requests(channel, shapes, zone, create=True)
         # The kernel refuses NAT attributes for an entry that exists, even if they are unchanged
         # (ctnetlink_change_conntrack in net/netfilter/nf_conntrack_netlink.c).
         existing = {
             connection for connection, code in errors if code == errno.EOPNOTSUPP and connection.translated
         }
         errors = [(connection, code) for connection, code in errors if connection not in existing]
-        errors += _send(channel, by_shape(existing)[0], zone, create=False)
+        errors += _send_requests(channel, group_by_shape(existing)[0], zone, create=False)
     return untransferable + Counter(f"refused by the kernel: {os.strerror(code)}" for _, code in errors)
 
 
-def _send(
+def _send_requests(
     channel: Channel, shapes: Mapping[Shape, Sequence[Connection]], zone: int, *, create: bool
 ) -> list[tuple[Connection, int]]:
     """Send a request for each connection, and return the refused connections with their error numbers."""
     requests = [
-        request for shape, members in shapes.items() for request in _requests(shape, members, zone, create)
+        request
+        for shape, members in shapes.items()
+        for request in _encode_requests(shape, members, zone, create)
     ]
     results = zip(chain.from_iterable(shapes.values()), channel.run(requests), strict=True)
     return [(connection, error.errno or 0) for connection, error in results if error is not None]
 
 
-def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bool) -> list[bytes]:
+def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, create: bool) -> list[bytes]:
     """Encode one ctnetlink request for each connection in `members`.
 
     If `create` is false, the requests only update existing entries and leave their NAT settings unchanged.
@@ -96,24 +106,26 @@ def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bo
     columns: Columns = {
         "mark": [connection.mark for connection in members],
         "labels": [int.from_bytes(connection.labels.to_bytes(16, "little"), "big") for connection in members],
-        **ends("there", [connection.original for connection in members]),
-        **(ends("back", [connection.reply for connection in members]) if translated_ends else {}),
+        **tuple_columns("there", [connection.original for connection in members]),
+        **(tuple_columns("back", [connection.reply for connection in members]) if translated_ends else {}),
     }
     status = ct.IPS_SEEN_REPLY | ct.IPS_ASSURED | ct.IPS_CONFIRMED
     body = [
-        *_nested(CTA["CTA_TUPLE_ORIG"], *_tuple(shape, reply=False)),
-        *_nested(CTA["CTA_TUPLE_REPLY"], *_tuple(shape, reply=True)),
+        *_nested(CTA["CTA_TUPLE_ORIG"], *_encode_tuple(shape, reply=False)),
+        *_nested(CTA["CTA_TUPLE_REPLY"], *_encode_tuple(shape, reply=True)),
         *_attribute(CTA["CTA_STATUS"], pack(">I", status)),
-        *_attribute(CTA["CTA_TIMEOUT"], pack(">I", SECONDS[shape.protocol])),
+        *_attribute(CTA["CTA_TIMEOUT"], pack(">I", IDLE_TIMEOUTS[shape.protocol])),
         *_attribute(CTA["CTA_MARK"], *slot(4, "mark")),
         *_attribute(CTA["CTA_ZONE"], pack(">H", zone)),
     ]
     for rewritten in translated_ends:
-        body += _nested(CTA[f"CTA_NAT_{rewritten.upper()}"], *_translation(shape, rewritten))
+        body += _nested(CTA[f"CTA_NAT_{rewritten.upper()}"], *_encode_nat(shape, rewritten))
     if shape.labelled:
         body += _attribute(CTA["CTA_LABELS"], *slot(16, "labels"))
     if shape.protocol == "tcp":
-        flags = bytes([WINDOW_UNKNOWN, WINDOW_UNKNOWN])  # struct nf_ct_tcp_flags has a value and a mask.
+        flags = bytes(
+            [LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS]
+        )  # struct nf_ct_tcp_flags has a value and a mask.
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),
@@ -129,14 +141,14 @@ def _requests(shape: Shape, members: Sequence[Connection], zone: int, create: bo
     return list(layout.many(list(columns.values()), len(members)))
 
 
-def _translation(shape: Shape, rewritten: str) -> list[Part]:
+def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
     """Encode the NAT attributes that give an entry its translated address and port.
 
     The values come from the connection's reply tuple. The kernel expects ranges, so each value is both the
     minimum and the maximum (nf_nat_setup_info in net/netfilter/nf_nat_core.c).
     """
     side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-    port = "low" if shape.protocol in ECHO else port
+    port = "low" if shape.protocol in ECHO_REQUEST_TYPES else port
     address_bytes, version = (4, "V4") if shape.version == 4 else (16, "V6")
     address, number = slot(address_bytes, f"back_{side}"), slot(2, f"back_{port}")
     return [
@@ -150,7 +162,7 @@ def _translation(shape: Shape, rewritten: str) -> list[Part]:
     ]
 
 
-def _tuple(shape: Shape, *, reply: bool) -> list[Part]:
+def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
     """Encode the original tuple or the reply tuple of a conntrack entry, as it is before NAT.
 
     The reply tuple is the original tuple with source and destination swapped.
@@ -164,12 +176,15 @@ def _tuple(shape: Shape, *, reply: bool) -> list[Part]:
         *_attribute(IP[f"{family}_SRC"], *source),
         *_attribute(IP[f"{family}_DST"], *destination),
     ]
-    protocol = _attribute(PROTO["CTA_PROTO_NUM"], bytes([NUMBERS[shape.protocol]]))
-    if shape.protocol in ECHO:
+    protocol = _attribute(PROTO["CTA_PROTO_NUM"], bytes([IP_PROTOCOL_NUMBERS[shape.protocol]]))
+    if shape.protocol in ECHO_REQUEST_TYPES:
         kind = "CTA_PROTO_ICMP" if shape.version == 4 else "CTA_PROTO_ICMPV6"
         protocol += [
             *_attribute(PROTO[f"{kind}_ID"], *low),
-            *_attribute(PROTO[f"{kind}_TYPE"], bytes([(ANSWER if reply else ECHO)[shape.protocol]])),
+            *_attribute(
+                PROTO[f"{kind}_TYPE"],
+                bytes([(ECHO_REPLY_TYPES if reply else ECHO_REQUEST_TYPES)[shape.protocol]]),
+            ),
             *_attribute(PROTO[f"{kind}_CODE"], bytes(1)),
         ]
     else:

@@ -17,14 +17,14 @@ from vswitchctl.pipeline.layout import Part, Var, number
 
 Columns = dict[str, Sequence[int]]
 
-ECHO = {"icmp": 8, "icmpv6": 128}
-ANSWER = {"icmp": 0, "icmpv6": 129}
+ECHO_REQUEST_TYPES = {"icmp": 8, "icmpv6": 128}
+ECHO_REPLY_TYPES = {"icmp": 0, "icmpv6": 129}
 """The ICMP types of echo requests and echo replies (RFC 792, and RFC 4443 section 4).
 
 Pings are the only ICMP connections that are transferred.
 """
 
-UNKNOWN = "because connections with the protocol {} cannot be transferred to another host"
+UNSUPPORTED_PROTOCOL = "because connections with the protocol {} cannot be transferred to another host"
 
 
 class Shape(NamedTuple):
@@ -39,7 +39,7 @@ class Shape(NamedTuple):
     nat: Translated
 
 
-def by_shape(
+def group_by_shape(
     connections: Iterable[Connection], untold: Callable[[Connection], str] = lambda _: ""
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
     """Group the transferable connections by message layout, and count the rest by reason.
@@ -49,7 +49,7 @@ def by_shape(
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:
-        reason = _unknown(connection) or untold(connection)
+        reason = _unsupported_reason(connection) or untold(connection)
         if reason:
             untransferable[reason] += 1
         else:
@@ -57,7 +57,7 @@ def by_shape(
     return shapes, untransferable
 
 
-def ends(name: str, members: Sequence[Ends]) -> Columns:
+def tuple_columns(name: str, members: Sequence[Ends]) -> Columns:
     """Return the addresses and ports of connection tuples as columns whose keys begin with `name`.
 
     The columns "low" and "high" hold the source port and the destination port. For ICMP, "low" holds the
@@ -70,8 +70,8 @@ def ends(name: str, members: Sequence[Ends]) -> Columns:
         low = [connection.icmp[0] for connection in members if connection.icmp]
         high = [connection.icmp[1] << 8 | connection.icmp[2] for connection in members if connection.icmp]
     return {
-        f"{name}_source": [_integer(connection.source) for connection in members],
-        f"{name}_destination": [_integer(connection.destination) for connection in members],
+        f"{name}_source": [_address_to_int(connection.source) for connection in members],
+        f"{name}_destination": [_address_to_int(connection.destination) for connection in members],
         f"{name}_low": low,
         f"{name}_high": high,
     }
@@ -82,7 +82,7 @@ def slot(octets: int, name: str) -> tuple[Part, ...]:
     return number(octets, Var(name), limit=(1 << 8 * octets) - 1)
 
 
-def _unknown(connection: Connection) -> str:
+def _unsupported_reason(connection: Connection) -> str:
     """Return why no conntrack entry can be created for a connection, or '' if the connection is valid.
 
     The function also validates the tuples, because the connection may come from another host's daemon.
@@ -95,9 +95,9 @@ def _unknown(connection: Connection) -> str:
     if protocol in ("tcp", "udp"):
         is_supported = original.icmp is None and reply.icmp is None
     else:
-        is_echo_request = original.icmp is not None and original.icmp[1] == ECHO.get(protocol)
+        is_echo_request = original.icmp is not None and original.icmp[1] == ECHO_REQUEST_TYPES.get(protocol)
         is_supported = is_echo_request and reply.icmp is not None and is_ipv6 is (protocol == "icmpv6")
-    return "" if is_supported and same_family else UNKNOWN.format(protocol)
+    return "" if is_supported and same_family else UNSUPPORTED_PROTOCOL.format(protocol)
 
 
 def _shape(connection: Connection) -> Shape:
@@ -106,5 +106,5 @@ def _shape(connection: Connection) -> Shape:
 
 
 @lru_cache(maxsize=65536)
-def _integer(address: str) -> int:
+def _address_to_int(address: str) -> int:
     return int.from_bytes(inet_pton(AF_INET6 if ":" in address else AF_INET, address), "big")

@@ -18,8 +18,16 @@ from functools import lru_cache
 from struct import pack
 from typing import NamedTuple
 
-from vswitchctl.drivers.conntrack.packed import ANSWER, ECHO, Columns, Shape, by_shape, ends, slot
-from vswitchctl.model.state.conntrack import CARRIED, NUMBERS, Connection
+from vswitchctl.drivers.conntrack.packed import (
+    ECHO_REPLY_TYPES,
+    ECHO_REQUEST_TYPES,
+    Columns,
+    Shape,
+    group_by_shape,
+    slot,
+    tuple_columns,
+)
+from vswitchctl.model.state.conntrack import CARRIED, IP_PROTOCOL_NUMBERS, Connection
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, ct, nat, set_field, size
 from vswitchctl.pipeline.layout import Layout, Part, Var
@@ -38,44 +46,44 @@ class Packets(NamedTuple):
     bodies: Sequence[bytes]
 
 
-def packets(connections: Iterable[Connection], zone: int) -> tuple[list[Packets], Counter[str]]:
+def build_packets(connections: Iterable[Connection], zone: int) -> tuple[list[Packets], Counter[str]]:
     """Build a packet-out for each connection that the userspace conntrack supports.
 
     Return the packet-outs, and the number of unsupported connections for each reason.
     """
-    shapes, untransferable = by_shape(connections, _untold)
-    return [_packets(shape, members, zone) for shape, members in shapes.items()], untransferable
+    shapes, untransferable = group_by_shape(connections, _unsupported_nat_reason)
+    return [_build_batch(shape, members, zone) for shape, members in shapes.items()], untransferable
 
 
-def _untold(connection: Connection) -> str:
+def _unsupported_nat_reason(connection: Connection) -> str:
     return BOTH_NAT if len(connection.translated) > 1 else ""
 
 
-def _packets(shape: Shape, members: Sequence[Connection], zone: int) -> Packets:
+def _build_batch(shape: Shape, members: Sequence[Connection], zone: int) -> Packets:
     first, second = (
         [connection.original for connection in members],
         [connection.reply for connection in members],
     )
-    needs_renewal = _renewed(shape)
+    needs_renewal = _needs_renewal(shape)
     if needs_renewal:
         first, second = second, first
     columns: Columns = {
         "mark": [connection.mark | CARRIED * needs_renewal for connection in members],
         "labels": [connection.labels for connection in members],
-        **ends("first", first),
-        **ends("second", second),
+        **tuple_columns("first", first),
+        **tuple_columns("second", second),
     }
     columns |= _checksums(shape, columns)
-    actions, layout = _message(shape, zone, tuple(columns))
+    actions, layout = _build_template(shape, zone, tuple(columns))
     return Packets(actions, list(layout.many(list(columns.values()), len(members))))
 
 
-def _renewed(shape: Shape) -> bool:
+def _needs_renewal(shape: Shape) -> bool:
     return shape.protocol == "tcp" and not shape.nat
 
 
 @lru_cache(maxsize=64)
-def _message(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
+def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
     """Build the template of a packet-out that passes a frame through conntrack in both directions.
 
     Return the length of the actions and the template. The frame passes in the original direction and then in
@@ -90,9 +98,9 @@ def _message(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, La
     ]
     commit_action = ct(zone, commit=True, force=True, execute=[*_nat(shape), *mark_actions])
     # NAT rewrites the packet, so a connection with NAT is committed with a clone of the packet.
-    actions = [clone(commit_action) if shape.nat else commit_action, *_turned(shape, "second"), ct(zone)]
+    actions = [clone(commit_action) if shape.nat else commit_action, *_set_tuple(shape, "second"), ct(zone)]
     if shape.protocol == "tcp":
-        actions += [*_turned(shape, "first"), ct(zone)]
+        actions += [*_set_tuple(shape, "first"), ct(zone)]
     commands = [part for action in actions for part in action.parts]
     return size(commands), Layout([*commands, *_frame(shape)], list(columns))
 
@@ -101,18 +109,18 @@ def _nat(shape: Shape) -> Iterator[Action]:
     """Yield the NAT action, which takes the translated address and port from the reply tuple."""
     for rewritten in shape.nat:
         side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
-        nat_port = None if shape.protocol in ECHO else Var(f"second_{port}")
+        nat_port = None if shape.protocol in ECHO_REQUEST_TYPES else Var(f"second_{port}")
         yield nat(rewritten, shape.version, Var(f"second_{side}"), nat_port)
 
 
-def _turned(shape: Shape, name: str) -> Iterator[Action]:
+def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
     """Yield actions that rewrite the packet's addresses and ports for one direction of the connection."""
     source, destination = (f.IPV4_SRC, f.IPV4_DST) if shape.version == 4 else (f.IPV6_SRC, f.IPV6_DST)
     yield set_field(source, Var(f"{name}_source"))
     yield set_field(destination, Var(f"{name}_destination"))
-    if shape.protocol in ECHO:
+    if shape.protocol in ECHO_REQUEST_TYPES:
         kind = f.ICMP_TYPE if shape.version == 4 else f.ICMPV6_TYPE
-        yield set_field(kind, ANSWER[shape.protocol])
+        yield set_field(kind, ECHO_REPLY_TYPES[shape.protocol])
     else:
         ports = (f.TCP_SRC, f.TCP_DST) if shape.protocol == "tcp" else (f.UDP_SRC, f.UDP_DST)
         yield set_field(ports[0], Var(f"{name}_low"))
@@ -125,7 +133,7 @@ _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
 The fields hold arbitrary sequence numbers, the header length, the ACK flag and the largest window.
 """
 
-_REST = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
+_FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
 
 
 def _frame(shape: Shape) -> list[Part]:
@@ -135,26 +143,33 @@ def _frame(shape: Shape) -> list[Part]:
     zero.
     """
     low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
-    rest = _REST[shape.protocol]
-    if shape.protocol in ECHO:
+    rest = _FIXED_HEADER_FIELDS[shape.protocol]
+    if shape.protocol in ECHO_REQUEST_TYPES:
         body: list[Part] = [*high, *checksum, *low, bytes(2)]
     else:
         body = [*low, *high, rest, *checksum, bytes(2 * (shape.protocol == "tcp"))]
     address_bytes = 4 if shape.version == 4 else 16
     addresses = [*slot(address_bytes, "first_source"), *slot(address_bytes, "first_destination")]
     if shape.version == 4:
-        return [bytes(12) + b"\x08\x00" + _ip4(shape), *slot(2, "ip_checksum"), *addresses, *body]
-    head = pack(">IHBB", 6 << 28, _length(shape), NUMBERS[shape.protocol], 64)
+        return [
+            bytes(12) + b"\x08\x00" + _ipv4_header_start(shape),
+            *slot(2, "ip_checksum"),
+            *addresses,
+            *body,
+        ]
+    head = pack(">IHBB", 6 << 28, _transport_header_length(shape), IP_PROTOCOL_NUMBERS[shape.protocol], 64)
     return [bytes(12) + b"\x86\xdd" + head, *addresses, *body]
 
 
-def _length(shape: Shape) -> int:
+def _transport_header_length(shape: Shape) -> int:
     return 20 if shape.protocol == "tcp" else 8
 
 
-def _ip4(shape: Shape) -> bytes:
+def _ipv4_header_start(shape: Shape) -> bytes:
     """Return the part of the IPv4 header that precedes the checksum (RFC 791 section 3.1)."""
-    return pack(">BBHIBB", 0x45, 0, 20 + _length(shape), 0, 64, NUMBERS[shape.protocol])
+    return pack(
+        ">BBHIBB", 0x45, 0, 20 + _transport_header_length(shape), 0, 64, IP_PROTOCOL_NUMBERS[shape.protocol]
+    )
 
 
 def _checksums(shape: Shape, columns: Columns) -> Columns:
@@ -165,8 +180,12 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
     address_sums = [
         sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)
     ]
-    body = int.from_bytes(_REST[shape.protocol], "big")
-    pseudo = 0 if shape.protocol == "icmp" else _length(shape) + NUMBERS[shape.protocol]
+    body = int.from_bytes(_FIXED_HEADER_FIELDS[shape.protocol], "big")
+    pseudo = (
+        0
+        if shape.protocol == "icmp"
+        else _transport_header_length(shape) + IP_PROTOCOL_NUMBERS[shape.protocol]
+    )
     covered = [0] * len(address_sums) if shape.protocol == "icmp" else address_sums
     sums: Columns = {
         "checksum": [
@@ -175,6 +194,6 @@ def _checksums(shape: Shape, columns: Columns) -> Columns:
         ]
     }
     if shape.version == 4:
-        head = int.from_bytes(_ip4(shape), "big")
+        head = int.from_bytes(_ipv4_header_start(shape), "big")
         sums["ip_checksum"] = [-(head + addresses) % 0xFFFF for addresses in address_sums]
     return sums

@@ -19,16 +19,16 @@ from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
 
-_OVER = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
+_CLOSED_STATES = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
 """In these TCP states, a peer neither sends nor expects any more data (ct_dpif_tcp_state)."""
 
-REFRESH = 10.0
+REFRESH_INTERVAL = 10.0
 """The interval in seconds at which transferred UDP and ICMP entries are created again.
 
 The userspace datapath deletes such entries after 30 idle seconds (lib/conntrack.h).
 """
 
-_OPENING = frozenset({"SYN_SENT", "SYN_RECV", "CLOSED"})
+_OPENING_STATES = frozenset({"SYN_SENT", "SYN_RECV", "CLOSED"})
 
 OPENING = "half-open (the client will retry the connection)"
 UNCONFIRMED = (
@@ -73,7 +73,7 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
     `gone` has the lines that have disappeared since the previous dump. A connection is omitted if only its
     state has changed since that dump. Raises ValueError if a line is invalid.
     """
-    (old, previously_skipped), (new, skipped) = _living(gone), _living(lines)
+    (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
     previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
     ended = tuple(connection for connection in old if _key(connection) not in open_keys)
     skipped.subtract(previously_skipped)
@@ -85,10 +85,10 @@ def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> Trans
 def fading(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
     """Return the open non-TCP connections, whose entries must be refreshed before they expire."""
     opened = tuple(connection for connection in change.connections if connection.protocol != "tcp")
-    return updated(known, change._replace(connections=opened))
+    return apply_change(known, change._replace(connections=opened))
 
 
-def updated(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
+def apply_change(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
     """Apply a change to the known connections, and return the connections that are then open."""
     ended = {_key(connection) for connection in change.ended}
     latest = {_key(connection): connection for connection in (*known, *change.connections)}
@@ -96,7 +96,7 @@ def updated(known: Iterable[Connection], change: TransferredConnections) -> tupl
 
 
 @without_collecting
-def _living(lines: Iterable[str]) -> tuple[list[Connection], Counter[str]]:
+def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Counter[str]]:
     """Parse the lines of a conntrack dump, and return the open connections that can be transferred.
 
     The second result counts the untransferable connections by reason.
@@ -104,7 +104,7 @@ def _living(lines: Iterable[str]) -> tuple[list[Connection], Counter[str]]:
     connections, skipped = [], Counter[str]()
     for line in lines:
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
-        reason = UNCONFIRMED if mark & ASKED else _stays(protocol, state, bool(mark & RENEWED))
+        reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
             # Restore the original direction. `Connection.opened` does the same, but needs an extra copy.
             if mark & CARRIED:
@@ -116,16 +116,16 @@ def _living(lines: Iterable[str]) -> tuple[list[Connection], Counter[str]]:
     return connections, skipped
 
 
-def missing(wanted: Iterable[Connection], lines: Iterable[str]) -> tuple[Connection, ...]:
+def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str]) -> tuple[Connection, ...]:
     """Return the wanted connections that a conntrack dump lacks or lists with different values.
 
     Raises ValueError if a line of the dump is invalid.
     """
-    present = set(_living(lines)[0])
+    present = set(_parse_open_connections(lines)[0])
     return tuple(connection for connection in wanted if connection not in present)
 
 
-def unrenewed(lines: Iterable[str]) -> int:
+def count_unrenewed(lines: Iterable[str]) -> int:
     """Count the transferred connections that still need the special flows for a migration.
 
     `openflow_apps/conntrack/transferred_connections.py` defines these flows.
@@ -138,14 +138,14 @@ def _key(connection: Connection) -> tuple[object, ...]:
 
 
 @lru_cache(maxsize=1024)
-def _stays(protocol: str, state: str, renewed: bool) -> str | None:
+def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
     """Return why a connection is not transferred, or None if the connection should be transferred.
 
     The reason is an empty string for a closed connection.
     """
     states = frozenset(state.split("/"))
     if protocol == "tcp":
-        if states <= _OVER:
+        if states <= _CLOSED_STATES:
             return ""
-        return OPENING if states <= _OPENING and not renewed else None
+        return OPENING if states <= _OPENING_STATES and not renewed else None
     return OPENING if protocol == "sctp" and state != "ESTABLISHED" else None

@@ -60,7 +60,7 @@ class ZoneLimits:
             self._appctl("dpctl/ct-del-limits", self._datapath, f"zone={','.join(map(str, sorted(zones)))}")
 
 
-def limits_of(kind: str, appctl: Callable[..., str]) -> dict[int, ZoneCount]:
+def read_zone_limits(kind: str, appctl: Callable[..., str]) -> dict[int, ZoneCount]:
     """Return the connection count and the limit of each zone that has a limit.
 
     The result is empty if the datapath does not exist or does not support limits. Raises Unreachable if

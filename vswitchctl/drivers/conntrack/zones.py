@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from vswitchctl.drivers.conntrack.kernel import put
-from vswitchctl.drivers.conntrack.packets import packets
+from vswitchctl.drivers.conntrack.packets import build_packets
 from vswitchctl.model.state.conntrack import Connection
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class Conntrack:
         """
         if self._kind == "system":
             return put(connections, zone)
-        frames, untransferable = packets(connections, zone)
+        frames, untransferable = build_packets(connections, zone)
         self._openflow.send_packets(self._bridge, frames)
         return untransferable
 

@@ -52,7 +52,7 @@ class Relay(asyncio.DatagramProtocol):
         self._resolvers = directory / RESOLVERS
         self._udp, self._tcp = Resolvers(ask_by_udp), Resolvers(ask_by_tcp)
         self._namespace = NETNS_DIR / directory.name
-        self._identity = _identity(self._namespace)
+        self._identity = _read_namespace_id(self._namespace)
         self._sockets = sockets
         self._queries: set[asyncio.Task[None]] = set()
         self._transport: asyncio.DatagramTransport | None = None
@@ -65,7 +65,7 @@ class Relay(asyncio.DatagramProtocol):
         Raises UserError or OSError if the sockets cannot be opened.
         """
         with ThreadPoolExecutor(1) as thread:
-            sockets = thread.submit(_listen, directory.name).result()
+            sockets = thread.submit(_bind_sockets, directory.name).result()
         relay = cls(directory, sockets, limit)
         loop = asyncio.get_running_loop()
         relay._transport, _ = await loop.create_datagram_endpoint(lambda: relay, sock=sockets[0])
@@ -75,7 +75,7 @@ class Relay(asyncio.DatagramProtocol):
     @property
     def outdated(self) -> bool:
         """Return whether the namespace has been deleted or replaced since the relay was opened."""
-        return _identity(self._namespace) != self._identity
+        return _read_namespace_id(self._namespace) != self._identity
 
     def close(self) -> None:
         if self._transport is not None:
@@ -134,7 +134,7 @@ def server_failure(query: bytes) -> bytes:
     return error_reply(query, SERVFAIL)
 
 
-def _listen(namespace: str) -> tuple[socket.socket, socket.socket]:
+def _bind_sockets(namespace: str) -> tuple[socket.socket, socket.socket]:
     """Enter a namespace, and bind the relay's UDP and TCP sockets.
 
     Call this function in a temporary thread, because the thread stays in the namespace.
@@ -148,7 +148,7 @@ def _listen(namespace: str) -> tuple[socket.socket, socket.socket]:
     return udp_socket, tcp_socket
 
 
-def _identity(namespace: Path) -> tuple[int, int]:
+def _read_namespace_id(namespace: Path) -> tuple[int, int]:
     """Return the device and inode numbers that identify a namespace, or (0, 0) if it does not exist."""
     try:
         status = namespace.stat()

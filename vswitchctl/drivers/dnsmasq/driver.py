@@ -23,17 +23,17 @@ from vswitchctl.drivers.dnsmasq.instance import (
     RESOLVERS,
     SETTINGS,
     Instance,
-    end_keeper,
-    held,
-    instances,
+    list_instances,
+    lock_directory,
     process_name,
+    stop_keeper,
 )
 from vswitchctl.drivers.dnsmasq.protection import protect
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 
-KEEPER_SECONDS: Final = 10.0
+KEEPER_RESTART_INTERVAL: Final = 10.0
 """The minimum number of seconds between two starts of the keeper, the process that supervises dnsmasq."""
 
 
@@ -53,7 +53,7 @@ class ServiceDriver:
         self._keeper_ended = keeper_ended
         self._running: Mapping[str, ServiceSpec] = {}
         self._keeper: subprocess.Popen[bytes] | None = None
-        self._there = {instance.namespace for instance in instances(directory)}
+        self._namespaces = {instance.namespace for instance in list_instances(directory)}
         self._protected: set[str] = set()
 
     def retire(self, services: Collection[str]) -> None:
@@ -61,16 +61,16 @@ class ServiceDriver:
 
         Call this method before the namespaces are deleted.
         """
-        obsolete = self._there.difference(services)
+        obsolete = self._namespaces.difference(services)
         if not obsolete:
             return
-        with held(self._directory):
+        with lock_directory(self._directory):
             for namespace in obsolete:
                 Instance(self._directory / namespace).remove()
-        self._there -= obsolete
+        self._namespaces -= obsolete
         self._protected -= obsolete
-        if not self._there:
-            end_keeper(self._directory)
+        if not self._namespaces:
+            stop_keeper(self._directory)
             RestartLog(self._directory).file.unlink(missing_ok=True)
 
     def bring(self, services: Mapping[str, ServiceSpec], *, moved: bool) -> dict[Owner, str]:
@@ -82,11 +82,11 @@ class ServiceDriver:
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
         failures: dict[Owner, str] = {}
-        with held(self._directory):
+        with lock_directory(self._directory):
             for namespace, spec in services.items():
-                self._there.add(namespace)
+                self._namespaces.add(namespace)
                 try:
-                    self._bring_protected(namespace, spec)
+                    self._protect_and_update(namespace, spec)
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
@@ -96,7 +96,7 @@ class ServiceDriver:
         self._running = {} if failures else services
         return failures
 
-    def _bring_protected(self, namespace: str, spec: ServiceSpec) -> None:
+    def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
         """Install a namespace's packet filter and blackhole rules, and update the namespace's dnsmasq.
 
         The daemon installs this protection only once, and the keeper process repairs it afterwards. If the
@@ -108,7 +108,7 @@ class ServiceDriver:
                 protect(namespace)
                 self._protected.add(namespace)
         finally:
-            _bring(Instance(self._directory / namespace), spec)
+            _update_instance(Instance(self._directory / namespace), spec)
 
     def _log_recoveries(self, served_networks: set[Owner]) -> None:
         """Add a success to the restart log for each running dnsmasq whose last logged start failed.
@@ -131,14 +131,14 @@ class ServiceDriver:
             self._keeper.send_signal(signal.SIGHUP)
             return
         # A keeper process that a previous daemon started may run a different version of vswitchctl.
-        end_keeper(self._directory)
+        stop_keeper(self._directory)
         self._keeper = start_keeper(self._directory)
         threading.Thread(target=self._follow, args=[self._keeper], name="DHCP keeper", daemon=True).start()
 
     def _follow(self, keeper: subprocess.Popen[bytes]) -> None:
         started = time.monotonic()
         keeper.wait()
-        time.sleep(max(0.0, KEEPER_SECONDS - (time.monotonic() - started)))
+        time.sleep(max(0.0, KEEPER_RESTART_INTERVAL - (time.monotonic() - started)))
         self._keeper_ended()
 
 
@@ -164,7 +164,7 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
     return process
 
 
-def _bring(instance: Instance, spec: ServiceSpec) -> None:
+def _update_instance(instance: Instance, spec: ServiceSpec) -> None:
     was_started = instance.update(
         {
             RESERVATIONS: spec.reservations,

@@ -50,12 +50,12 @@ KEEPER_PIDFILE: Final = "keeper.pid"
 LOG_COMMAND: Final = "journalctl -t dnsmasq"
 """The command that shows the messages of dnsmasq."""
 
-START_SECONDS: Final = scaled(20.0)
+START_TIMEOUT: Final = scaled(20.0)
 
 SETTINGS, RESERVATIONS, OPTIONS, NAMES, RESOLVERS = (
     *("dnsmasq.conf", "reservations", "options", "names", "resolvers"),
 )
-READ_AGAIN: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
+RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
 LOADED: Final = "loaded"
@@ -65,7 +65,7 @@ The marker is deleted before a file changes, and written after dnsmasq was start
 therefore missing if a daemon died between these steps, or if an older release started dnsmasq.
 """
 
-_ROUTES_IPV6: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
+_IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
 
 
 def find_dnsmasq() -> str:
@@ -162,7 +162,7 @@ class Instance:
         if pid is None or must_start:
             self.start()
             return True
-        if changed.keys() & READ_AGAIN:
+        if changed.keys() & RELOADABLE_FILES:
             os.kill(pid, signal.SIGHUP)
         self._write(LOADED, str(pid))
         return False
@@ -216,11 +216,11 @@ class Instance:
 
     def _start(self, program: str) -> None:
         enter(self.namespace)
-        if _ROUTES_IPV6.exists():
+        if _IPV6_FORWARDING.exists():
             # With forwarding off, the service's neighbour advertisements say that it is not a router, and
             # hosts delete their default route (RFC 4861 section 7.2.5). The rules in `no_forwarding.py`
             # prevent the namespace from forwarding any packet.
-            _ROUTES_IPV6.write_text("1")
+            _IPV6_FORWARDING.write_text("1")
         command = [
             program,
             *(f"--conf-file={self.directory / SETTINGS}", f"--pid-file={self.pidfile}"),
@@ -236,11 +236,11 @@ class Instance:
                 capture_output=True,
                 text=True,
                 cwd="/",
-                timeout=START_SECONDS,
+                timeout=START_TIMEOUT,
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise UserError(f"dnsmasq was not ready after {START_SECONDS:.0f} seconds") from error
+            raise UserError(f"dnsmasq was not ready after {START_TIMEOUT:.0f} seconds") from error
         if result.returncode != 0:
             error_lines = result.stderr.strip().splitlines() or [f"exit code {result.returncode}"]
             raise UserError(f"dnsmasq does not start: {error_lines[-1].removeprefix('dnsmasq: ')}")
@@ -264,7 +264,7 @@ class Instance:
 
 
 @contextmanager
-def held(directory: Path) -> Iterator[None]:
+def lock_directory(directory: Path) -> Iterator[None]:
     """Lock the directory of the instances. Callers hold this lock while they start or stop dnsmasq."""
     directory.mkdir(mode=0o711, parents=True, exist_ok=True)
     directory.chmod(0o711)  # mkdir applies the umask, and dnsmasq must reach its files as another user.
@@ -276,7 +276,7 @@ def held(directory: Path) -> Iterator[None]:
         os.close(lock)
 
 
-def instances(directory: Path) -> tuple[Instance, ...]:
+def list_instances(directory: Path) -> tuple[Instance, ...]:
     """Return every dnsmasq instance that has a directory, whether or not its process is running."""
     if not directory.exists():
         return ()
@@ -294,14 +294,14 @@ def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
     The reason is an empty string if all dnsmasq instances of the network are running.
     """
     problems: dict[str, str] = {}
-    for instance in instances(directory):
+    for instance in list_instances(directory):
         owner = instance.owner
         if owner and not problems.get(owner):
             problems[owner] = instance.problem
     return problems
 
 
-def end_keeper(directory: Path) -> None:
+def stop_keeper(directory: Path) -> None:
     """Stop the keeper process, which restarts dnsmasq instances that exit."""
     pidfile = directory / KEEPER_PIDFILE
     pid = read_pid(pidfile, KEEPER)
@@ -310,13 +310,13 @@ def end_keeper(directory: Path) -> None:
     pidfile.unlink(missing_ok=True)
 
 
-def end_services(directory: Path = DIRECTORY) -> None:
+def stop_services(directory: Path = DIRECTORY) -> None:
     """Stop all dnsmasq instances and their keeper process, for example when Open vSwitch is stopped.
 
     The daemon starts the processes again at its next start.
     """
-    end_keeper(directory)
-    for instance in instances(directory):
+    stop_keeper(directory)
+    for instance in list_instances(directory):
         instance.stop()
 
 

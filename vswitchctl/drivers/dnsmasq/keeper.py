@@ -21,7 +21,13 @@ from weakref import WeakValueDictionary
 
 from vswitchctl.drivers.dnsmasq.dns_queries import QueryLimit
 from vswitchctl.drivers.dnsmasq.dns_relay import Relay
-from vswitchctl.drivers.dnsmasq.instance import LOG_COMMAND, Instance, held, instances, process_name
+from vswitchctl.drivers.dnsmasq.instance import (
+    LOG_COMMAND,
+    Instance,
+    list_instances,
+    lock_directory,
+    process_name,
+)
 from vswitchctl.drivers.dnsmasq.protection import Guard
 from vswitchctl.drivers.netlink.kernel import raise_file_limit
 from vswitchctl.drivers.netns import NETNS_DIR
@@ -52,29 +58,29 @@ class Keeper:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
         while True:
             self._changed.clear()
-            by_namespace = {instance.namespace: instance for instance in instances(self._directory)}
+            by_namespace = {instance.namespace: instance for instance in list_instances(self._directory)}
             for name in self._watched.keys() - by_namespace.keys():
-                self._forget(name)
+                self._stop_watching(name)
             for name in (self._relays.keys() | self._guards.keys()) - by_namespace.keys():
-                await self._leave(name)
+                await self._close_relay_and_guard(name)
             for instance in by_namespace.values():
-                self._keep(instance, loop)
+                self._supervise(instance, loop)
                 relay = self._relays.get(instance.namespace)
                 if relay is None or relay.outdated:
                     await self._enter(instance)
             await self._changed.wait()
 
-    def _keep(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
+    def _supervise(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
         """Restart dnsmasq if it has exited, and watch the process for its next exit."""
         name = instance.namespace
         pid = instance.pid
         if pid is None:
             # The daemon holds the lock while it restarts dnsmasq. Such a restart must not count as a crash.
-            with held(self._directory):
+            with lock_directory(self._directory):
                 pid = instance.pid
         if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
             return
-        self._forget(name)
+        self._stop_watching(name)
         if pid is None:
             attempts, last_start = self._attempts.get(name, (0, 0.0))
             attempts = 0 if loop.time() - last_start > STEADY_SECONDS else attempts
@@ -93,10 +99,10 @@ class Keeper:
             self._changed.set()
             return
         self._watched[name] = pid, pidfd
-        loop.add_reader(pidfd, self._ended, name)
+        loop.add_reader(pidfd, self._on_exit, name)
 
     def _start(self, instance: Instance) -> int | None:
-        with held(self._directory):
+        with lock_directory(self._directory):
             if not instance.wanted:
                 return None
             if instance.pid is None:
@@ -108,11 +114,11 @@ class Keeper:
                 self._log.add(name, LOG_COMMAND, failure)
             return instance.pid
 
-    def _ended(self, name: str) -> None:
-        self._forget(name)
+    def _on_exit(self, name: str) -> None:
+        self._stop_watching(name)
         self._changed.set()
 
-    def _forget(self, name: str) -> None:
+    def _stop_watching(self, name: str) -> None:
         _, pidfd = self._watched.pop(name, (0, 0))
         if pidfd:
             asyncio.get_running_loop().remove_reader(pidfd)
@@ -120,7 +126,7 @@ class Keeper:
 
     async def _enter(self, instance: Instance) -> None:
         """Start the DNS relay of an instance, and the `Guard` that maintains its packet filter."""
-        await self._leave(instance.namespace)
+        await self._close_relay_and_guard(instance.namespace)
         owner = instance.owner
         # Skip an incomplete instance. The daemon sends SIGHUP after it has created the files and the
         # namespace.
@@ -141,7 +147,7 @@ class Keeper:
         except (VswitchctlError, OSError) as error:
             self._log.add(f"DNS relay of {owner}", LOG_COMMAND, str(error))
 
-    async def _leave(self, namespace: str) -> None:
+    async def _close_relay_and_guard(self, namespace: str) -> None:
         """Close the DNS relay and the `Guard` of a namespace."""
         if relay := self._relays.pop(namespace, None):
             relay.close()

@@ -33,14 +33,14 @@ REMEDIES: Final[Mapping[Belonging, str]] = {
 }
 
 
-class Left(NamedTuple):
+class LocalItem(NamedTuple):
     """An item that a migration leaves on the source host. `what` describes the item in messages."""
 
     kind: Belonging
     what: str
 
 
-def left_behind(domain: Any, there: Callable[[], Any]) -> tuple[Left, ...]:
+def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, ...]:
     """Return the items of a domain that a migration would leave on the source host.
 
     `there` returns a libvirt connection to the destination host. Raises UserError if the domain has snapshots
@@ -54,7 +54,7 @@ def left_behind(domain: Any, there: Callable[[], Any]) -> tuple[Left, ...]:
                 "'virsh snapshot-delete --metadata'"
             ),
         )
-    items = [Left("checkpoints", f"checkpoint {item.getName()}") for item in _checkpoints(domain)]
+    items = [LocalItem("checkpoints", f"checkpoint {item.getName()}") for item in _checkpoints(domain)]
     if domain.isActive():
         return tuple(items)
     if domain.hasManagedSaveImage():
@@ -70,7 +70,7 @@ def left_behind(domain: Any, there: Callable[[], Any]) -> tuple[Left, ...]:
     items += [*_tpms(root, domain.UUIDString()), *_nvram(root, domain.name())]
     items += [*_disks(root, pools), *_devices(root)]
     secrets = sorted({item.get("uuid") or item.get("usage") or "?" for item in root.iter("secret")})
-    items += [Left("secrets", f"secret {item}") for item in secrets if not _has_secret(there, item)]
+    items += [LocalItem("secrets", f"secret {item}") for item in secrets if not _has_secret(there, item)]
     return tuple(dict.fromkeys(items))
 
 
@@ -80,7 +80,9 @@ def has_emulated_tpm(domain: Any) -> bool:
     return root.find("./devices/tpm/backend[@type='emulator']") is not None
 
 
-def refuse(name: str, belongings: tuple[Left, ...], accepted: tuple[Belonging, ...]) -> None:
+def refuse_unaccepted_losses(
+    name: str, belongings: tuple[LocalItem, ...], accepted: tuple[Belonging, ...]
+) -> None:
     """Raise UserError if the migration would leave behind an item whose kind is not in `accepted`."""
     lost = [item for item in belongings if item.kind not in accepted]
     if not lost:
@@ -108,18 +110,18 @@ def _checkpoints(domain: Any) -> list[Any]:
         raise
 
 
-def _tpms(root: ET.Element, uuid: str) -> Iterator[Left]:
+def _tpms(root: ET.Element, uuid: str) -> Iterator[LocalItem]:
     for backend in root.findall("./devices/tpm/backend"):
         source = backend.find("source")
         path = "" if source is None else source.get("path", "")
         state_path = path or f"{TPM_STATE}/{uuid}"
         if backend.get("type") == "emulator" and not is_shared(state_path):
-            yield Left("tpm", f"the TPM state in {state_path}")
+            yield LocalItem("tpm", f"the TPM state in {state_path}")
         elif backend.get("type") == "passthrough":
-            yield Left("devices", "the TPM of the host")
+            yield LocalItem("devices", "the TPM of the host")
 
 
-def _nvram(root: ET.Element, name: str) -> Iterator[Left]:
+def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
     """Yield the file with the domain's UEFI variables, unless the file is on shared storage.
 
     If the XML specifies no file, the function assumes libvirt's default path.
@@ -135,7 +137,7 @@ def _nvram(root: ET.Element, name: str) -> Iterator[Left]:
     source_path = "" if source is None else source.get("file") or source.get("dev") or ""
     path = source_path or (nvram.text or "" if nvram is not None else "").strip() or f"{NVRAM}/{name}_VARS.fd"
     if not is_shared(path):
-        yield Left("nvram", f"the UEFI variables in {path}")
+        yield LocalItem("nvram", f"the UEFI variables in {path}")
 
 
 class _Pools:
@@ -155,7 +157,7 @@ class _Pools:
             return False
 
 
-def _disks(root: ET.Element, pools: _Pools) -> Iterator[Left]:
+def _disks(root: ET.Element, pools: _Pools) -> Iterator[LocalItem]:
     """Yield the domain's disks, file systems and persistent memory that are not on shared storage.
 
     CD-ROM images are included, because a domain does not start if its image is missing.
@@ -165,17 +167,20 @@ def _disks(root: ET.Element, pools: _Pools) -> Iterator[Left]:
         name = f"{disk.get('device', 'disk')} {target.get('dev', '?') if target is not None else '?'}"
         for source in (*disk.findall("./source"), *disk.findall(".//backingStore/source")):
             if source.get("startupPolicy") != "optional":
-                yield from (Left("disks", f"{name} ({disk_path})") for disk_path in _local(source, pools))
+                yield from (
+                    LocalItem("disks", f"{name} ({disk_path})")
+                    for disk_path in _describe_local_source(source, pools)
+                )
     for system in root.findall("./devices/filesystem/source"):
         disk_path = system.get("dir") or system.get("file") or system.get("dev")
         if disk_path and not is_shared(disk_path):
-            yield Left("disks", f"file system {disk_path}")
+            yield LocalItem("disks", f"file system {disk_path}")
     for path in root.findall("./devices/memory/source/path"):
         if path.text and not is_shared(path.text):
-            yield Left("disks", f"persistent memory {path.text}")
+            yield LocalItem("disks", f"persistent memory {path.text}")
 
 
-def _local(source: ET.Element, pools: _Pools) -> Iterator[str]:
+def _describe_local_source(source: ET.Element, pools: _Pools) -> Iterator[str]:
     """Yield the location of a disk's source if the source is local to this host.
 
     A block device always counts as local, because the XML does not show whether the device is shared.
@@ -191,15 +196,15 @@ def _local(source: ET.Element, pools: _Pools) -> Iterator[str]:
         yield "a device of the host"
 
 
-def _devices(root: ET.Element) -> Iterator[Left]:
+def _devices(root: ET.Element) -> Iterator[LocalItem]:
     """Yield the host devices that are passed through to the domain.
 
     Another host has different devices at the same addresses.
     """
     for device in root.findall("./devices/hostdev"):
-        yield Left("devices", f"a host device of type {device.get('type', 'host')}")
+        yield LocalItem("devices", f"a host device of type {device.get('type', 'host')}")
     for mac in root.findall("./devices/interface[@type='hostdev']/mac"):
-        yield Left("devices", f"the host device that is passed through as NIC {mac.get('address')}")
+        yield LocalItem("devices", f"the host device that is passed through as NIC {mac.get('address')}")
 
 
 def _has_secret(there: Callable[[], Any], name: str) -> bool:

@@ -13,7 +13,7 @@ from vswitchctl.drivers.libvirt import xml
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.state.domains import DEFAULT_MTU, Addresses, Domain
 
-SOURCES: Final[tuple[tuple[Literal["agent", "lease", "arp"], int], ...]] = (
+ADDRESS_SOURCES: Final[tuple[tuple[Literal["agent", "lease", "arp"], int], ...]] = (
     ("agent", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT),
     ("lease", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_LEASE),
     ("arp", libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_ARP),
@@ -25,7 +25,7 @@ The guest agent is queried only if it is connected.
 
 
 @contextmanager
-def writable(domain: Domain) -> Iterator[Any]:
+def open_writable_domain(domain: Domain) -> Iterator[Any]:
     """Open a temporary read-write connection, and yield libvirt's object for the domain.
 
     The driver's permanent connection is read-only.
@@ -40,19 +40,19 @@ def writable(domain: Domain) -> Iterator[Any]:
 def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
     """Map each MAC address of a running domain to its IP addresses and the source that reported them."""
     by_mac: dict[str, Addresses] = {}
-    for name, source in SOURCES:
+    for name, source in ADDRESS_SOURCES:
         if name == "agent" and not agent:
             continue
         try:
             reported = domain.interfaceAddresses(source)
         except libvirt.libvirtError:
             continue  # A source fails if, for example, no network has DHCP leases or the guest agent hangs.
-        for mac, texts in _parsed(reported):
+        for mac, texts in _parse_addresses(reported):
             by_mac.setdefault(mac, Addresses(name, texts))
     return by_mac
 
 
-def _parsed(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _parse_addresses(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
     for interface in reported.values():
         # libvirt reports the prefix length 0 for an address from the ARP table.
         addresses = interface.get("addrs") or ()
@@ -85,7 +85,7 @@ def attach(
         f"<interface type='ethernet'><mac address={quoteattr(mac)}/>"
         f"<model type={quoteattr(model)}/>{driver}{mtu_element}</interface>"
     )
-    handle.attachDeviceFlags(nic, _affect(domain, config))
+    handle.attachDeviceFlags(nic, _affect_flags(domain, config))
 
 
 def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
@@ -95,27 +95,29 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
     false.
     """
     if all(interface.mac != mac for interface in domain.interfaces):
-        raise NotFound(f"domain '{domain.name}' has no NIC with the MAC address {mac}", _listed(domain))
-    flags = _affect(domain, config)
+        raise NotFound(
+            f"domain '{domain.name}' has no NIC with the MAC address {mac}", _mac_address_hint(domain)
+        )
+    flags = _affect_flags(domain, config)
     for flag, inactive in (
         (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
         (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
     ):
         # The live XML and the persistent XML are handled separately, because the NIC may be missing from
         # either document or have a different <source> in each.
-        element = xml.nic(handle.XMLDesc(inactive), mac) if flags & flag else ""
+        element = xml.nic_detach_xml(handle.XMLDesc(inactive), mac) if flags & flag else ""
         if element:
             handle.detachDeviceFlags(element, flag)
 
 
-def _listed(domain: Domain) -> str:
+def _mac_address_hint(domain: Domain) -> str:
     return (
         "use the MAC address of one of the domain's NICs: "
         f"{', '.join(interface.mac for interface in domain.interfaces) or 'none'}"
     )
 
 
-def _affect(domain: Domain, config: bool) -> int:
+def _affect_flags(domain: Domain, config: bool) -> int:
     if not domain.active and not config:
         raise UserError(
             f"domain '{domain.name}' is not running ({domain.state})",
@@ -125,7 +127,7 @@ def _affect(domain: Domain, config: bool) -> int:
     return int(flags | (libvirt.VIR_DOMAIN_AFFECT_CONFIG if config else 0))
 
 
-def sole(domains: Sequence[Domain], name: str) -> Domain:
+def find_domain(domains: Sequence[Domain], name: str) -> Domain:
     """Return the domain with the given name or UUID.
 
     Raises NotFound if no domain matches, and UserError if several domains match.

@@ -18,31 +18,39 @@ from typing import Any, Final
 
 import libvirt
 
-from vswitchctl.drivers.libvirt.domain_reader import is_incoming, read_domain, read_networks, undescribed
-from vswitchctl.drivers.libvirt.reader_pool import Readers
+from vswitchctl.drivers.libvirt.domain_reader import (
+    is_incoming,
+    placeholder_domain,
+    read_domain,
+    read_networks,
+)
+from vswitchctl.drivers.libvirt.reader_pool import ReaderPool
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-KEEPALIVE_SECONDS: Final = int(scaled(5))
+KEEPALIVE_INTERVAL: Final = int(scaled(5))
 KEEPALIVE_COUNT: Final = 3
 """The keepalive interval, and the number of unanswered probes after which the connection is closed.
 
 The values are the defaults of virsh.
 """
 
-FIRST_RETRY, LAST_RETRY = 0.25, 5.0
+MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.25, 5.0
 """The first and the longest delay in seconds between attempts to connect to libvirt.
 
 The delay doubles after each attempt. Polling is necessary because no event announces a restart of libvirtd.
 """
 
-_LEAVES: Final = (libvirt.VIR_DOMAIN_EVENT_SUSPENDED, libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED)
+_PAUSED_FOR_MIGRATION: Final = (
+    libvirt.VIR_DOMAIN_EVENT_SUSPENDED,
+    libvirt.VIR_DOMAIN_EVENT_SUSPENDED_MIGRATED,
+)
 """libvirt sends this event and detail code when it pauses a migrating domain on the source host."""
 
-_RUNS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
+_RUNNING_EVENTS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
 """These lifecycle events mean that a domain runs on this host, after a start or a failed migration."""
 
 _DOMAIN_EVENTS: Final = (
@@ -64,7 +72,7 @@ class LibvirtState:
     silent: str = ""
 
 
-def returns(known: Domain | None, answer: Domain) -> bool:
+def has_resumed(known: Domain | None, answer: Domain) -> bool:
     """Return whether `answer` reports a running domain that was paused for an outgoing migration.
 
     A stale reply, requested before the pause, looks the same. The caller must therefore trust such a reply
@@ -100,15 +108,15 @@ class Connection:
         self._leaving: set[str] = set()
         self._asked: set[str] = set()
         self._coming: set[str] = set()
-        self._to_ask = deque[str]()
-        self._is_asking = False
-        self._all = True
+        self._check_queue = deque[str]()
+        self._is_checking = False
+        self._all_dirty = True
         self._starting = False
         self._lost = ""
         self._closing = False
         self._delay = 0.0
         self._connection: Any = None
-        self._readers: Readers[Domain | None] | None = None
+        self._readers: ReaderPool[Domain | None] | None = None
         self._refreshes = self._refreshed = 0
         self._answered = False
         self._failing = frozenset[str]()
@@ -150,12 +158,14 @@ class Connection:
             if uuid in self._asked:
                 return
             self._asked.add(uuid)
-            self._to_ask.append(uuid)
-            is_asking, self._is_asking = self._is_asking, True
+            self._check_queue.append(uuid)
+            is_asking, self._is_checking = self._is_checking, True
         if not is_asking:
-            threading.Thread(target=self._ask_all, name=f"incoming {self.uri}", daemon=True).start()
+            threading.Thread(
+                target=self._check_queued_domains, name=f"incoming {self.uri}", daemon=True
+            ).start()
 
-    def _ask_all(self) -> None:
+    def _check_queued_domains(self) -> None:
         """Check the queued domains for incoming migrations, one domain at a time.
 
         A check can block until the domain has started. libvirtd limits the concurrent requests of a client,
@@ -164,15 +174,15 @@ class Connection:
         while True:
             with self._wake:
                 # Skip the domains that have finished starting since they were queued.
-                while self._to_ask and self._to_ask[0] not in self._asked:
-                    self._to_ask.popleft()
-                if not self._to_ask:
-                    self._is_asking = False
+                while self._check_queue and self._check_queue[0] not in self._asked:
+                    self._check_queue.popleft()
+                if not self._check_queue:
+                    self._is_checking = False
                     return
-                uuid = self._to_ask.popleft()
-            self._ask(uuid)
+                uuid = self._check_queue.popleft()
+            self._check_incoming(uuid)
 
-    def _ask(self, uuid: str) -> None:
+    def _check_incoming(self, uuid: str) -> None:
         try:
             is_migrating_here = is_incoming(self.find(uuid))
         except (libvirt.libvirtError, Unreachable) as error:
@@ -191,7 +201,7 @@ class Connection:
         with self._wake:
             self._refreshes += 1
             refresh_number = self._refreshes
-            self._all |= uuids is None
+            self._all_dirty |= uuids is None
             self._dirty.update(uuids or ())
             self._wake.notify_all()
             self._wake.wait_for(
@@ -225,12 +235,12 @@ class Connection:
         """
         uuid = domain.UUIDString()
         with self._wake:
-            if (event, detail) == _LEAVES:
+            if (event, detail) == _PAUSED_FOR_MIGRATION:
                 self._leaving.add(uuid)
                 self.left.add(uuid)
             else:
                 self._leaving.discard(uuid)
-            if event in _RUNS:
+            if event in _RUNNING_EVENTS:
                 self.left.discard(uuid)
             self._asked.discard(uuid)
             self._coming.discard(uuid)
@@ -251,12 +261,12 @@ class Connection:
     def _mark(self, uuid: str | None) -> None:
         with self._wake:
             if uuid is None:
-                self._all = True
+                self._all_dirty = True
             else:
                 self._dirty.add(uuid)
             self._wake.notify_all()
 
-    def _answer(self) -> None:
+    def _on_read_finished(self) -> None:
         """Wake the connection's thread after a thread of the reader pool has finished a libvirt call."""
         with self._wake:
             self._answered = True
@@ -277,14 +287,14 @@ class Connection:
         with self._wake:
             if self._connection is None:
                 self._wake.wait_for(lambda: self._closing, self._delay)
-                self._delay = min(max(self._delay * 2, FIRST_RETRY), LAST_RETRY)
-            elif not self._wake.wait_for(self._has_work, LAST_RETRY if self._failing else None):
+                self._delay = min(max(self._delay * 2, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL)
+            elif not self._wake.wait_for(self._has_work, MAX_RETRY_INTERVAL if self._failing else None):
                 self._dirty |= self._failing
             return not self._closing
 
     def _has_work(self) -> bool:
         return bool(
-            self._closing or self._all or self._dirty or self._starting or self._lost or self._answered
+            self._closing or self._all_dirty or self._dirty or self._starting or self._lost or self._answered
         )
 
     def _work(self) -> None:
@@ -296,25 +306,27 @@ class Connection:
         if self._connection is None:
             self._connect()
         with self._wake:
-            read_all, dirty, starting = self._all, self._dirty, self._starting
-            self._all, self._dirty, self._starting = False, set(), False
+            read_all, dirty, starting = self._all_dirty, self._dirty, self._starting
+            self._all_dirty, self._dirty, self._starting = False, set(), False
             leaving, self._leaving = self._leaving, set()
             self._answered, refresh_number = False, self._refreshes
-        state = self._without(leaving)
+        state = self._mark_paused(leaving)
         has_left = state is not self.told
         if has_left:
             self.told = state
             self._on_leaving()
         if read_all:
             names = {domain.UUIDString(): domain.name() for domain in self._connection.listAllDomains()}
-            self._publish(replace(self._read(names, names), networks=self._networks()), is_new=has_left)
+            self._publish(replace(self._read(names, names), networks=self._read_networks()), is_new=has_left)
             with self._wake:
                 # Forget domains that no longer exist, because their events may have been lost while
                 # disconnected.
                 self._asked.intersection_update(names)
                 self._coming.intersection_update(names)
         else:
-            self._publish(self._read(dirty | self._begun() if starting else dirty, None), is_new=has_left)
+            self._publish(
+                self._read(dirty | self._find_started_domains() if starting else dirty, None), is_new=has_left
+            )
         with self._wake:
             self._refreshed = refresh_number
             self._wake.notify_all()
@@ -323,9 +335,11 @@ class Connection:
     def _connect(self) -> None:
         connection = libvirt.openReadOnly(self.uri)
         self._connection = connection
-        self._readers = Readers(f"libvirt {self.uri}", partial(self._domain, connection), self._answer)
+        self._readers = ReaderPool(
+            f"libvirt {self.uri}", partial(self._domain, connection), self._on_read_finished
+        )
         try:
-            connection.setKeepAlive(KEEPALIVE_SECONDS, KEEPALIVE_COUNT)
+            connection.setKeepAlive(KEEPALIVE_INTERVAL, KEEPALIVE_COUNT)
         except libvirt.libvirtError as error:
             if error.get_error_code() != libvirt.VIR_ERR_NO_SUPPORT:
                 raise
@@ -343,7 +357,7 @@ class Connection:
                 raise
             LOG.info("cannot subscribe to the network events of libvirt at %s: %s", self.uri, error)
         with self._wake:
-            self._all = True
+            self._all_dirty = True
         self.attempted.set()
         LOG.info("connected to libvirt at %s", self.uri)
 
@@ -380,7 +394,7 @@ class Connection:
             self.told = told
             self._on_change()
 
-    def _without(self, leaving: Collection[str]) -> LibvirtState:
+    def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
         """Return the cached state, with the running domains in `leaving` marked as paused for migration."""
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
@@ -406,11 +420,11 @@ class Connection:
         results, pending = self._readers.read(uuids)
         for uuid, name in (there or {}).items():
             if uuid in pending and uuid not in domains:
-                domains[uuid] = undescribed(self.uri, uuid, name)
+                domains[uuid] = placeholder_domain(self.uri, uuid, name)
         for uuid, domain in results.items():
             if domain is None:
                 domains.pop(uuid, None)
-            elif uuid not in pending or not returns(domains.get(uuid), domain):
+            elif uuid not in pending or not has_resumed(domains.get(uuid), domain):
                 domains[uuid] = domain
         self._failing = frozenset(uuid for uuid, domain in domains.items() if domain.unread) - pending
         return LibvirtState(domains, self.told.networks)
@@ -426,14 +440,14 @@ class Connection:
                 self._coming.discard(uuid)
         return domain
 
-    def _begun(self) -> set[str]:
+    def _find_started_domains(self) -> set[str]:
         """Return the UUIDs of the domains that have started since they were last read."""
         running = self._connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
         return {running_domain.UUIDString() for running_domain in running} - {
             domain.uuid for domain in self.told.domains.values() if domain.active
         }
 
-    def _networks(self) -> dict[str, LibvirtNetwork]:
+    def _read_networks(self) -> dict[str, LibvirtNetwork]:
         """Read libvirt's networks, or return the cached networks if libvirt cannot list them.
 
         Such a failure must not prevent reading the domains. With libvirt's modular daemons, virtnetworkd

@@ -32,7 +32,7 @@ _STARTING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTIN
 _MIGRATING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
 """Both the source and the destination host report this state and reason for a paused, migrating domain."""
 
-_LEFT: Final = frozenset(
+_POST_COPY_STATES: Final = frozenset(
     (libvirt.VIR_DOMAIN_PAUSED, reason)
     for reason in (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
 )
@@ -41,15 +41,15 @@ _LEFT: Final = frozenset(
 The domain then runs on the destination host, unless the post-copy phase has failed.
 """
 
-_GONE: Final = frozenset({libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_NETWORK})
+_NOT_FOUND_ERRORS: Final = frozenset({libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_NETWORK})
 
 
-def present(call: Callable[[], T]) -> T | None:
+def call_if_exists(call: Callable[[], T]) -> T | None:
     """Return the result of a libvirt call, or None if the domain or network no longer exists."""
     try:
         return call()
     except libvirt.libvirtError as error:
-        if error.get_error_code() in _GONE:
+        if error.get_error_code() in _NOT_FOUND_ERRORS:
             return None
         raise
 
@@ -83,19 +83,19 @@ def read_domain(
     If libvirt cannot describe the domain, the result is the last known state with `unread` set. Raises
     libvirtError only if the connection fails.
     """
-    domain: Any = present(partial(connection.lookupByUUIDString, uuid))
+    domain: Any = call_if_exists(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
         return None
     try:
-        return present(lambda: _domain(domain, uri, former, comes=uuid in coming))
+        return call_if_exists(lambda: _build_domain(domain, uri, former, comes=uuid in coming))
     except libvirt.libvirtError as error:
         if not connection.isAlive():
             raise
-        last_state = former or undescribed(uri, uuid, domain.name())
+        last_state = former or placeholder_domain(uri, uuid, domain.name())
         return replace(last_state, problem=f"cannot read the domain from libvirt: {error}", unread=True)
 
 
-def undescribed(uri: str, uuid: str, name: str) -> Domain:
+def placeholder_domain(uri: str, uuid: str, name: str) -> Domain:
     """Return a placeholder for a domain whose details libvirt has not returned yet."""
     return Domain(
         uri,
@@ -108,7 +108,7 @@ def undescribed(uri: str, uuid: str, name: str) -> Domain:
     )
 
 
-def _domain(domain: Any, uri: str, former: Domain | None, *, comes: bool) -> Domain:
+def _build_domain(domain: Any, uri: str, former: Domain | None, *, comes: bool) -> Domain:
     state, reason = domain.state()
     starting = (state, reason) == _STARTING
     parts = xml.interfaces(domain.XMLDesc(0))
@@ -116,15 +116,17 @@ def _domain(domain: Any, uri: str, former: Domain | None, *, comes: bool) -> Dom
         uri, domain.name(), domain.UUIDString(), STATES.get(state, f"state {state}"), bool(domain.isActive()),
         parts.found, parts.problem, parts.agent,
         starting=starting and not comes,
-        migration="in" if starting and comes else _migration(domain, state, reason, former),
+        migration="in" if starting and comes else _migration_direction(domain, state, reason, former),
         autostart=bool(domain.autostart()),
     )  # fmt: skip
 
 
-def _migration(domain: Any, state: int, reason: int, former: Domain | None) -> Literal["", "in", "out"]:
+def _migration_direction(
+    domain: Any, state: int, reason: int, former: Domain | None
+) -> Literal["", "in", "out"]:
     """Return 'in' or 'out' if the domain is paused for a migration, and '' otherwise."""
     if (state, reason) != _MIGRATING:
-        return "out" if (state, reason) in _LEFT else ""
+        return "out" if (state, reason) in _POST_COPY_STATES else ""
     if former is not None and (former.runs or former.migration):
         # The direction follows from the previous state, because QEMU is too busy with the migration to reply.
         return former.migration or "out"
@@ -133,11 +135,13 @@ def _migration(domain: Any, state: int, reason: int, former: Domain | None) -> L
 
 def read_networks(connection: Any, uri: str) -> dict[str, LibvirtNetwork]:
     """Return libvirt's networks, keyed by UUID. Raises libvirtError."""
-    networks = (present(partial(_network, handle, uri)) for handle in connection.listAllNetworks())
+    networks = (
+        call_if_exists(partial(_build_network, handle, uri)) for handle in connection.listAllNetworks()
+    )
     return {network.uuid: network for network in networks if network is not None}
 
 
-def _network(network: Any, uri: str) -> LibvirtNetwork:
+def _build_network(network: Any, uri: str) -> LibvirtNetwork:
     parsed = xml.network(network.XMLDesc(0))
     observed = LibvirtNetwork(
         uri, network.name(), network.UUIDString(), bool(network.isActive()),

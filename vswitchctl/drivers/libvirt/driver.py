@@ -21,19 +21,19 @@ from vswitchctl.drivers.libvirt.migrate import abort, migrate
 from vswitchctl.drivers.libvirt.own_networks import define, remove
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.domains import Addresses, Domain, ObservedDomains, Transport, VifKey
-from vswitchctl.model.state.members import OwnNetwork
+from vswitchctl.model.state.members import ManagedLibvirtNetwork
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-CLOSE_SECONDS: Final = scaled(5.0)
+CLOSE_TIMEOUT: Final = scaled(5.0)
 """When a connection is closed, the driver waits this many seconds for a pending libvirt call."""
 
-REFRESH_SECONDS: Final = 2.0
+REFRESH_TIMEOUT: Final = 2.0
 """`refresh` waits this many seconds for libvirt. After that, callers get the cached state."""
 
-AGENTS: Final = 16
+MAX_AGENT_QUERIES: Final = 16
 """The maximum number of concurrent guest agent queries.
 
 The limit is below the number of libvirtd's worker threads (max_workers, 20).
@@ -41,7 +41,7 @@ The limit is below the number of libvirtd's worker threads (max_workers, 20).
 
 
 @contextmanager
-def _refusals(domain: Domain) -> Iterator[None]:
+def _translate_errors(domain: Domain) -> Iterator[None]:
     """Turn libvirtError into UserError with libvirt's own message."""
     try:
         yield
@@ -69,7 +69,7 @@ class LibvirtDriver:
         if uris:
             events.ensure_running()
         self._lock = threading.Lock()
-        self._kept: tuple[tuple[LibvirtState, ...], ObservedDomains] = ((), ObservedDomains())
+        self._cache: tuple[tuple[LibvirtState, ...], ObservedDomains] = ((), ObservedDomains())
         notify = on_change or (lambda: None)
         self._connections = [Connection(uri, notify, on_leaving) for uri in dict.fromkeys(uris)]
         self.liveness = LivenessCheck(self._connections)
@@ -82,11 +82,11 @@ class LibvirtDriver:
         states = tuple(connection.told for connection in self._connections)
         with self._lock:
             # The states can be compared by identity, because each change creates a new state object.
-            if len(states) != len(self._kept[0]) or any(
-                state is not cached_state for state, cached_state in zip(states, self._kept[0], strict=True)
+            if len(states) != len(self._cache[0]) or any(
+                state is not cached_state for state, cached_state in zip(states, self._cache[0], strict=True)
             ):
-                self._kept = (states, self._assemble(states))
-            return self._kept[1]
+                self._cache = (states, self._assemble(states))
+            return self._cache[1]
 
     def _assemble(self, states: Sequence[LibvirtState]) -> ObservedDomains:
         uris = [connection.uri for connection in self._connections]
@@ -116,7 +116,7 @@ class LibvirtDriver:
         """
         self._connection(domain).ask_incoming(domain.uuid)
 
-    def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_SECONDS) -> None:
+    def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_TIMEOUT) -> None:
         """Read the domains in `uuids` again, because some changes cause no event.
 
         Without `uuids`, read everything. The call blocks for at most `timeout` seconds.
@@ -138,7 +138,7 @@ class LibvirtDriver:
         agents = [domain for domain in running if domain.agent]
         leases = {domain.uuid: self._addresses(domain) for domain in running if not domain.agent}
         if agents:
-            with ThreadPoolExecutor(min(len(agents), AGENTS), "agents") as threads:
+            with ThreadPoolExecutor(min(len(agents), MAX_AGENT_QUERIES), "agents") as threads:
                 answers = threads.map(self._addresses, agents)
                 leases |= {domain.uuid: addresses for domain, addresses in zip(agents, answers, strict=True)}
         return {
@@ -149,7 +149,7 @@ class LibvirtDriver:
         """Return the IP addresses of a domain, keyed by MAC address."""
         try:
             if domain.agent:  # libvirt refuses guest agent queries on read-only connections.
-                with calls.writable(domain) as handle:
+                with calls.open_writable_domain(domain) as handle:
                     return calls.addresses(handle, agent=True)
             return calls.addresses(self._connection(domain).find(domain.uuid), agent=False)
         except (libvirt.libvirtError, Unreachable) as error:
@@ -161,8 +161,8 @@ class LibvirtDriver:
 
         `calls.attach` describes the arguments. Raises NotFound, UserError or Unreachable.
         """
-        domain = calls.sole(self.read().domains, name)
-        with _refusals(domain), calls.writable(domain) as handle:
+        domain = calls.find_domain(self.read().domains, name)
+        with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
             calls.attach(handle, domain, mac, model, config=config, checksums=checksums, mtu=mtu)
 
     def detach(self, name: str, mac: str, *, config: bool) -> None:
@@ -170,11 +170,11 @@ class LibvirtDriver:
 
         Raises NotFound, UserError or Unreachable.
         """
-        domain = calls.sole(self.read().domains, name)
-        with _refusals(domain), calls.writable(domain) as handle:
+        domain = calls.find_domain(self.read().domains, name)
+        with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
             calls.detach(handle, domain, mac, config=config)
 
-    def define_network(self, uri: str, network: OwnNetwork) -> None:
+    def define_network(self, uri: str, network: ManagedLibvirtNetwork) -> None:
         """Define and start a libvirt network that vswitchctl manages. Raises Conflict or UserError."""
         define(uri, network)
 
@@ -187,8 +187,8 @@ class LibvirtDriver:
 
         See `migrate.migrate` for details. Raises NotFound, UserError or Unreachable.
         """
-        domain = calls.sole(self.read().domains, name)
-        with _refusals(domain), calls.writable(domain) as handle:
+        domain = calls.find_domain(self.read().domains, name)
+        with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
             try:
                 yield from migrate(handle, uri, request)
             finally:  # libvirt sends no event when a migration undefines the domain.
@@ -199,8 +199,8 @@ class LibvirtDriver:
 
         Raises NotFound, UserError or Unreachable.
         """
-        domain = calls.sole(self.read().domains, name)
-        with _refusals(domain), calls.writable(domain) as handle:
+        domain = calls.find_domain(self.read().domains, name)
+        with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
             abort(handle)
 
     @property
@@ -227,4 +227,4 @@ class LibvirtDriver:
     def close(self) -> None:
         """Close all libvirt connections and stop their threads."""
         for connection in self._connections:
-            connection.close(CLOSE_SECONDS)
+            connection.close(CLOSE_TIMEOUT)

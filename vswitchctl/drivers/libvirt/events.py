@@ -22,13 +22,13 @@ def ensure_running() -> None:
     global _thread  # noqa: PLW0603 - libvirt has one event loop for the whole process.
     with _lock:
         if _thread is None:
-            libvirt.registerErrorHandler(_said, None)
+            libvirt.registerErrorHandler(_log_error, None)
             libvirt.virEventRegisterDefaultImpl()
             _thread = threading.Thread(target=_run, name="libvirt-events", daemon=True)
             _thread.start()
 
 
-def _said(_context: object, error: tuple[object, ...]) -> None:
+def _log_error(_context: object, error: tuple[object, ...]) -> None:
     """Log an error that libvirt would otherwise print to the terminal.
 
     libvirt also raises each such error as an exception.

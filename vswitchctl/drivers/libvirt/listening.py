@@ -20,11 +20,11 @@ _LISTEN: Final = 1 << 10
 
 def transport() -> Transport:
     """Return 'tls' or 'tcp' for a URI such as 'qemu+tls://', or '' if libvirt accepts no remote clients."""
-    listening = set(_ports())
+    listening = set(_listening_ports())
     return next((name for port, name in PORTS if port in listening), "")
 
 
-def _ports() -> Iterator[int]:
+def _listening_ports() -> Iterator[int]:
     """Yield the port of each listening TCP socket that is not bound to a loopback address."""
     with DiagSocket() as diag:
         diag.bind()

@@ -15,7 +15,12 @@ from typing import Any, Final
 
 import libvirt
 
-from vswitchctl.drivers.libvirt.belongings import Left, has_emulated_tpm, left_behind, refuse
+from vswitchctl.drivers.libvirt.belongings import (
+    LocalItem,
+    find_local_items,
+    has_emulated_tpm,
+    refuse_unaccepted_losses,
+)
 from vswitchctl.errors import Aborted, UserError
 from vswitchctl.model.views.vms import MigrationProgress, MigrationRequest
 
@@ -24,7 +29,7 @@ PROGRESS_SECONDS: Final = 0.25
 
 _FLAGS: Final = libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST
 
-_HALF: Final = (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
+_POST_COPY_REASONS: Final = (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
 """The reasons with which libvirt pauses the source domain during a post-copy migration.
 
 The VM then runs on the destination host, while part of its memory is still on the source host.
@@ -61,26 +66,26 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
     """
     name, uuid, running = domain.name(), domain.UUIDString(), bool(domain.isActive())
     with closing(_Destination(uri)) as destination:
-        belongings = left_behind(domain, destination)
-        refuse(name, belongings, request.leave)
+        belongings = find_local_items(domain, destination)
+        refuse_unaccepted_losses(name, belongings, request.leave)
         autostart = bool(domain.autostart())
         progress = MigrationProgress(phase="starting")
         try:
-            for progress in _move(domain, uri, request, running=running):
+            for progress in _run_migration(domain, uri, request, running=running):
                 if progress.phase != "done":
                     yield progress
         except Aborted:
             raise
         except UserError:
-            _refuse_namesake(destination, uri, name, uuid)
+            _check_name_conflict(destination, uri, name, uuid)
             raise
         notes = [] if running else undefine(domain, name, belongings)
         if autostart:
-            notes += _start_at_boot(destination, name, uuid)
+            notes += _enable_autostart(destination, name, uuid)
         yield progress.model_copy(update={"notes": tuple(notes)})
 
 
-def _refuse_namesake(destination: _Destination, uri: str, name: str, uuid: str) -> None:
+def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: str) -> None:
     """Raise UserError if the destination host already has a different domain with the same name."""
     try:
         existing_domain = destination().lookupByName(name)
@@ -100,7 +105,7 @@ def _refuse_namesake(destination: _Destination, uri: str, name: str, uuid: str) 
         )
 
 
-def undefine(domain: Any, name: str, belongings: tuple[Left, ...]) -> list[str]:
+def undefine(domain: Any, name: str, belongings: tuple[LocalItem, ...]) -> list[str]:
     """Undefine the domain on this host without deleting its files, and return notes for the user."""
     flags = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM
     # Without KEEP_TPM, libvirt deletes the TPM state even on storage that the destination host shares
@@ -125,7 +130,7 @@ def undefine(domain: Any, name: str, belongings: tuple[Left, ...]) -> list[str]:
     return notes
 
 
-def _start_at_boot(destination: _Destination, name: str, uuid: str) -> list[str]:
+def _enable_autostart(destination: _Destination, name: str, uuid: str) -> list[str]:
     """Enable autostart for the domain on the destination host, and return notes for the user.
 
     A migration does not transfer the autostart setting, because the setting is not part of the XML.
@@ -142,7 +147,9 @@ def _start_at_boot(destination: _Destination, name: str, uuid: str) -> list[str]
     return []
 
 
-def _move(domain: Any, uri: str, request: MigrationRequest, *, running: bool) -> Generator[MigrationProgress]:
+def _run_migration(
+    domain: Any, uri: str, request: MigrationRequest, *, running: bool
+) -> Generator[MigrationProgress]:
     """Run the migration in a thread and yield its progress, with the phase 'done' at the end."""
     failure: list[libvirt.libvirtError] = []
 
@@ -159,14 +166,14 @@ def _move(domain: Any, uri: str, request: MigrationRequest, *, running: bool) ->
     progress = MigrationProgress(phase="starting")
     try:
         while thread.is_alive():
-            progress = _look(domain, progress, started_at, request)
+            progress = _poll_progress(domain, progress, started_at, request)
             yield progress
             thread.join(PROGRESS_SECONDS)
     finally:
         if thread.is_alive():
             abort(domain)
             thread.join()
-    if failure and running and _is_half(domain):
+    if failure and running and _is_memory_split(domain):
         raise UserError(
             (
                 f"the post-copy migration was interrupted: {failure[0]}. The VM runs on the destination "
@@ -192,13 +199,13 @@ def _move(domain: Any, uri: str, request: MigrationRequest, *, running: bool) ->
     yield progress.model_copy(update=final_values | {"total": progress.total or memory})
 
 
-def _is_half(domain: Any) -> bool:
+def _is_memory_split(domain: Any) -> bool:
     """Return whether a failed post-copy migration left the domain's memory split between two hosts."""
     try:
         state, reason = domain.state()
     except libvirt.libvirtError:
         return False
-    return state == libvirt.VIR_DOMAIN_PAUSED and reason in _HALF
+    return state == libvirt.VIR_DOMAIN_PAUSED and reason in _POST_COPY_REASONS
 
 
 def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
@@ -216,7 +223,9 @@ def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
     )
 
 
-def _look(domain: Any, last: MigrationProgress, began: float, request: MigrationRequest) -> MigrationProgress:
+def _poll_progress(
+    domain: Any, last: MigrationProgress, began: float, request: MigrationRequest
+) -> MigrationProgress:
     try:
         stats = domain.jobStats()
         # Post-copy starts after the first pass over memory, when little is left to fetch.

@@ -17,10 +17,10 @@ import libvirt
 
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.errors import Conflict, UserError
-from vswitchctl.model.state.members import DEFAULT_GROUP, OwnNetwork, is_ours
+from vswitchctl.model.state.members import DEFAULT_GROUP, ManagedLibvirtNetwork, is_ours
 
 
-def network_xml(network: OwnNetwork) -> str:
+def network_xml(network: ManagedLibvirtNetwork) -> str:
     """Return the XML that defines the network in libvirt."""
     groups = "".join(map(_portgroup, network.portgroups))
     return (
@@ -35,18 +35,18 @@ def _portgroup(name: str) -> str:
     return f"<portgroup name={quoteattr(name)}{default}/>"
 
 
-def define(uri: str, network: OwnNetwork) -> None:
+def define(uri: str, network: ManagedLibvirtNetwork) -> None:
     """Define and start a libvirt network with autostart, or update a running network's port groups.
 
     Raises Conflict if the name belongs to a network that vswitchctl did not create, and UserError if libvirt
     refuses the change.
     """
-    with _writable(uri, network.name) as connection:
+    with _open_writable(uri, network.name) as connection:
         existing = {candidate.name(): candidate for candidate in connection.listAllNetworks()}.get(
             network.name
         )
         if existing is not None and not is_ours(existing.UUIDString()):
-            raise foreign(network.name)
+            raise name_conflict_error(network.name)
         if existing is not None and existing.UUIDString() != network.uuid:
             _remove(existing)
         handle = connection.networkDefineXML(network_xml(network))
@@ -57,7 +57,7 @@ def define(uri: str, network: OwnNetwork) -> None:
             handle.create()
 
 
-def foreign(name: str) -> Conflict:
+def name_conflict_error(name: str) -> Conflict:
     """Return the error for a name conflict with a libvirt network that vswitchctl did not create."""
     return Conflict(
         f"libvirt already has a network '{name}' that vswitchctl did not create",
@@ -70,7 +70,7 @@ def foreign(name: str) -> Conflict:
 
 def remove(uri: str, uuids: Collection[str]) -> None:
     """Delete the given libvirt networks if vswitchctl created them. Raises UserError if libvirt refuses."""
-    with _writable(uri, "") as connection:
+    with _open_writable(uri, "") as connection:
         for network in connection.listAllNetworks():
             if network.UUIDString() in uuids and is_ours(network.UUIDString()):
                 _remove(network)
@@ -83,7 +83,7 @@ def _remove(network: Any) -> None:
         network.undefine()
 
 
-def _update_groups(handle: Any, network: OwnNetwork) -> None:
+def _update_groups(handle: Any, network: ManagedLibvirtNetwork) -> None:
     """Update the port groups of a running network, because a new definition applies only after a restart."""
     current_groups = set(xml.network(handle.XMLDesc(0)).portgroups)
     section, live = libvirt.VIR_NETWORK_SECTION_PORTGROUP, libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
@@ -95,7 +95,7 @@ def _update_groups(handle: Any, network: OwnNetwork) -> None:
 
 
 @contextmanager
-def _writable(uri: str, name: str) -> Iterator[Any]:
+def _open_writable(uri: str, name: str) -> Iterator[Any]:
     """Yield a temporary read-write connection to libvirt, because the permanent connection is read-only."""
     action = f"change network '{name}'" if name else "delete a network"
     try:

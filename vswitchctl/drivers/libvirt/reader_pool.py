@@ -13,7 +13,7 @@ from vswitchctl.time_scale import scaled
 
 T = TypeVar("T")
 
-READERS: Final = 4
+MAX_READERS: Final = 4
 """The maximum number of concurrent libvirt calls in the pool.
 
 libvirtd accepts five concurrent calls from a client (max_client_requests), and the pool leaves room for one
@@ -26,14 +26,14 @@ ANSWER_TIMEOUT: Final = scaled(1.0)
 The next `read` returns the late results. A key counts as slow if its last call exceeded this timeout.
 """
 
-SLOW_READERS: Final = READERS - 1
+MAX_SLOW_READERS: Final = MAX_READERS - 1
 """The maximum number of concurrent calls for domains whose previous call was slow.
 
 One thread thus stays available for the other domains, even if several QEMU processes hang.
 """
 
 
-class Readers(Generic[T]):
+class ReaderPool(Generic[T]):
     """A thread pool that runs one libvirt call for each key, such as a domain's UUID.
 
     Only `close` is thread-safe. The process does not wait for the pool's threads when it exits.
@@ -51,7 +51,7 @@ class Readers(Generic[T]):
         self._closing = False
         self._under_way: dict[str, Future[T]] = {}
         self._again: set[str] = set()
-        for number in range(READERS):
+        for number in range(MAX_READERS):
             threading.Thread(target=self._run, name=f"{name} {number}", daemon=True).start()
 
     def read(self, keys: Collection[str]) -> tuple[Mapping[str, T], frozenset[str]]:
@@ -118,7 +118,7 @@ class Readers(Generic[T]):
             while not self._closing:
                 if self._waiting:
                     return self._waiting.popleft(), False
-                if self._waiting_slow and self._slow_calls < SLOW_READERS:
+                if self._waiting_slow and self._slow_calls < MAX_SLOW_READERS:
                     self._slow_calls += 1
                     return self._waiting_slow.popleft(), True
                 self._changed.wait()

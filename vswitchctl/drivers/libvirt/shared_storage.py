@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-SHARED: Final = frozenset(
+SHARED_FILE_SYSTEMS: Final = frozenset(
     {
         *("nfs", "nfs4", "cifs", "smb3", "ceph", "gfs2", "ocfs2", "afs", "gpfs", "beegfs", "lustre"),
         *("fuse.glusterfs", "fuse.quobyte", "fuse.ceph", "fuse.ceph-fuse", "fuse.moosefs", "fuse.sshfs"),
@@ -33,4 +33,4 @@ def is_shared(path: str, mounts: Path = MOUNTS) -> bool:
         # A later mount hides an earlier mount at the same mount point.
         if inside and len(mount_point) >= longest:
             kind, longest = mount_type, len(mount_point)
-    return kind in SHARED
+    return kind in SHARED_FILE_SYSTEMS

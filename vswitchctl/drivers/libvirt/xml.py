@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from ipaddress import ip_interface
 from typing import Final
 
-from vswitchctl.model.state.bridge_port import PortVlan, port_words
+from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings
 from vswitchctl.model.state.domains import DomainInterface
 from vswitchctl.plurals import counted
 
-MAX_XML: Final = 4 * 1024 * 1024
+MAX_XML_LENGTH: Final = 4 * 1024 * 1024
 """The maximum number of characters in an XML document.
 
 The value is the longest string in libvirt's RPC protocol (VIR_NET_MESSAGE_STRING_MAX).
@@ -36,7 +36,7 @@ AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
 """The name that libvirt uses for the virtio serial port of the QEMU guest agent."""
 
 _MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
-_TEXT_MAX: Final = 255
+_MAX_ATTRIBUTE_LENGTH: Final = 255
 
 
 class Unreadable(ValueError):
@@ -51,8 +51,8 @@ class _Builder(ET.TreeBuilder):
 
 def read(text: str) -> ET.Element:
     """Parse an XML document and return its root element. Raises `Unreadable` if parsing fails."""
-    if len(text) > MAX_XML:
-        raise Unreadable(f"the document is longer than {MAX_XML} characters")
+    if len(text) > MAX_XML_LENGTH:
+        raise Unreadable(f"the document is longer than {MAX_XML_LENGTH} characters")
     try:
         # `_Builder` refuses any DOCTYPE, so the document cannot define entities that expand.
         root = ET.fromstring(text, ET.XMLParser(target=_Builder()))  # noqa: S314
@@ -66,7 +66,7 @@ def read(text: str) -> ET.Element:
 def _get(node: ET.Element | None, name: str) -> str:
     """Return an XML attribute as a short, printable string, or '' if the attribute is missing."""
     value = node.get(name, "") if node is not None else ""
-    return "".join(c if c.isprintable() else "?" for c in value[:_TEXT_MAX])
+    return "".join(c if c.isprintable() else "?" for c in value[:_MAX_ATTRIBUTE_LENGTH])
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,7 @@ def interfaces(text: str) -> Interfaces:
     for number, node in enumerate(nodes[:MAX_INTERFACES], 1):
         mac = _get(node.find("mac"), "address").lower()
         if _MAC.fullmatch(mac):
-            nics.append(_interface(node, mac))
+            nics.append(_parse_interface(node, mac))
         else:
             problems.append(
                 f"NIC {number} has no MAC address"
@@ -110,7 +110,7 @@ def interfaces(text: str) -> Interfaces:
     return Interfaces(tuple(nics), "; ".join(problems), _get(agent, "state") == "connected")
 
 
-def nic(text: str, mac: str) -> str:
+def nic_detach_xml(text: str, mac: str) -> str:
     """Return the <interface> XML for detaching the NIC with a MAC address, or '' if no NIC matches.
 
     libvirt requires the <source> element (virDomainNetDefParseXML). The elements <alias>, <target> and
@@ -125,12 +125,12 @@ def nic(text: str, mac: str) -> str:
     return ""
 
 
-def _interface(node: ET.Element, mac: str) -> DomainInterface:
+def _parse_interface(node: ET.Element, mac: str) -> DomainInterface:
     source, port = node.find("source"), node.find("virtualport")
     kind, model = _get(node, "type"), _get(node.find("model"), "type")
     return DomainInterface(
         mac=mac,
-        type=_actual(kind, source, node),
+        type=_effective_type(kind, source, node),
         device=_get(node.find("target"), "dev"),
         model=model,
         source=_get(source, kind) or _get(source, "bridge") or _get(source, "dev"),
@@ -138,18 +138,20 @@ def _interface(node: ET.Element, mac: str) -> DomainInterface:
         portgroup=_get(source, "portgroup"),
         virtualport=_get(port, "type"),
         interface_id=_get(port.find("parameters") if port is not None else None, "interfaceid"),
-        mtu=_number(_get(node.find("mtu"), "size")),
+        mtu=_parse_number(_get(node.find("mtu"), "size")),
         link_up=_get(node.find("link"), "state") != "down",
         host_checksum=model.startswith("virtio") and _get(node.find("driver/host"), "csum") != "off",
         filter=_get(node.find("filterref"), "filter"),
         # libvirt specifies <bandwidth> in kilobytes per second.
-        outbound=8 * _number(_get(node.find("bandwidth/outbound"), "average"), digits=12),
-        port=port_words(_vlans(node.find("vlan")), isolated=_get(node.find("port"), "isolated") == "yes"),
+        outbound=8 * _parse_number(_get(node.find("bandwidth/outbound"), "average"), digits=12),
+        port=format_port_settings(
+            _parse_vlans(node.find("vlan")), isolated=_get(node.find("port"), "isolated") == "yes"
+        ),
         refuses_isolation=_get(node.find("port"), "isolated") == "no",
     )
 
 
-def _vlans(node: ET.Element | None) -> Iterator[PortVlan]:
+def _parse_vlans(node: ET.Element | None) -> Iterator[PortVlan]:
     """Yield the VLANs that libvirt configures on a Linux bridge port for a <vlan> element.
 
     A single tag becomes the port's PVID. The VLANs of a trunk stay tagged, except for an untagged native
@@ -158,12 +160,12 @@ def _vlans(node: ET.Element | None) -> Iterator[PortVlan]:
     tags = [] if node is None else node.findall("tag")[:MAX_VLANS]
     trunk = len(tags) > 1 or _get(node, "trunk") == "yes"
     for tag in tags:
-        vid, native = _number(_get(tag, "id")), _get(tag, "nativeMode")
+        vid, native = _parse_number(_get(tag, "id")), _get(tag, "nativeMode")
         if 0 < vid < 4095:
             yield PortVlan(vid, not trunk or bool(native), not trunk or native == "untagged")
 
 
-def _actual(kind: str, source: ET.Element | None, node: ET.Element) -> str:
+def _effective_type(kind: str, source: ET.Element | None, node: ET.Element) -> str:
     """Return the effective type of a NIC according to the domain's live XML.
 
     A NIC of type 'network' is really 'direct' or 'hostdev' if its network is a pool of devices for macvtap or
@@ -177,7 +179,7 @@ def _actual(kind: str, source: ET.Element | None, node: ET.Element) -> str:
     return kind
 
 
-def _number(text: str, digits: int = 6) -> int:
+def _parse_number(text: str, digits: int = 6) -> int:
     return int(text) if text.isdecimal() and text.isascii() and len(text) <= digits else 0
 
 
@@ -207,12 +209,12 @@ def network(text: str) -> Network:
         forward="" if forward is None else _get(forward, "mode") or "nat",
         virtualport=_get(root.find("virtualport"), "type"),
         portgroups=tuple(_get(node, "name") for node in root.findall("portgroup")[:MAX_INTERFACES]),
-        subnets=tuple(filter(None, map(_subnet, root.findall("ip")[:MAX_INTERFACES]))),
-        mtu=_number(_get(root.find("mtu"), "size")),
+        subnets=tuple(filter(None, map(_parse_subnet, root.findall("ip")[:MAX_INTERFACES]))),
+        mtu=_parse_number(_get(root.find("mtu"), "size")),
     )
 
 
-def _subnet(node: ET.Element) -> str:
+def _parse_subnet(node: ET.Element) -> str:
     """Return the subnet of an <ip> element, such as '10.1.0.0/24', or '' if the element is invalid."""
     address, length = _get(node, "address"), _get(node, "prefix") or _get(node, "netmask")
     try:

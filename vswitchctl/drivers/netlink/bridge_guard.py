@@ -41,7 +41,7 @@ NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING = 0, 4
 _CHANGE_FLAGS: Final = NLM_F_ACK | NLM_F_CREATE | NLM_F_APPEND
 
 
-def guard() -> bool:
+def create_guard_table() -> bool:
     """Create the nftables table if it is missing, and return whether it was missing.
 
     Raises OSError, for example if the kernel does not support nftables for bridges.

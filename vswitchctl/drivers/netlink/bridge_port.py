@@ -34,12 +34,12 @@ def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
         )
     vlans = tuple(port_vlans(words))
     if vlans and all(vlan.vid != DEFAULT_VLAN for vlan in vlans):
-        yield _vlan(rtnl.RTM_DELLINK, index, PortVlan(DEFAULT_VLAN)), f"VLAN {DEFAULT_VLAN}"
+        yield _vlan_request(rtnl.RTM_DELLINK, index, PortVlan(DEFAULT_VLAN)), f"VLAN {DEFAULT_VLAN}"
     for vlan in vlans:
-        yield _vlan(rtnl.RTM_SETLINK, index, vlan), f"VLAN {vlan.vid}"
+        yield _vlan_request(rtnl.RTM_SETLINK, index, vlan), f"VLAN {vlan.vid}"
 
 
-def _vlan(kind: int, index: int, vlan: PortVlan) -> bytes:
+def _vlan_request(kind: int, index: int, vlan: PortVlan) -> bytes:
     flags = BRIDGE_VLAN_INFO_PVID * vlan.pvid | BRIDGE_VLAN_INFO_UNTAGGED * vlan.untagged
     return _request(kind, index, IFLA_AF_SPEC=nested(IFLA_BRIDGE_VLAN_INFO={"flags": flags, "vid": vlan.vid}))
 

@@ -19,7 +19,7 @@ from vswitchctl.time_scale import scaled
 SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
 """These socket options are described in netlink(7)."""
 
-BATCH = 32768
+MAX_BATCH_BYTES = 32768
 """One write contains at most this many bytes of requests.
 
 The value is smaller than the kernel's default send buffer (net.core.wmem_default).
@@ -31,9 +31,9 @@ BUFFER = 32 << 20
 The buffer must hold all acknowledgements of a batch, or a burst of events. Only queued messages use memory.
 """
 
-RECEIVE = 65536
+MAX_DATAGRAM_BYTES = 65536
 
-TIMEOUT = scaled(10.0)
+REPLY_TIMEOUT = scaled(10.0)
 """A request fails if the kernel does not reply within this many seconds."""
 
 DEVICE_EVENTS = rtnl.RTMGRP_LINK | rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
@@ -41,7 +41,7 @@ ROOT_EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_TC
 EVENTS = DEVICE_EVENTS | rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 
 
-def _socket(groups: int, protocol: int) -> socket.socket:
+def _open_socket(groups: int, protocol: int) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
     sock.setsockopt(socket.SOL_SOCKET, 33, BUFFER)  # Option 33 is SO_RCVBUFFORCE (asm-generic/socket.h).
     sock.bind((0, groups))
@@ -61,10 +61,10 @@ class Channel:
     identity: tuple[int, int] = (0, 0)
 
     def __init__(self, groups: int, protocol: int = socket.NETLINK_ROUTE) -> None:
-        self.events = _socket(groups, protocol)
+        self.events = _open_socket(groups, protocol)
         self.events.setblocking(False)
-        self._requests = _socket(0, protocol)
-        self._requests.settimeout(TIMEOUT)
+        self._requests = _open_socket(0, protocol)
+        self._requests.settimeout(REPLY_TIMEOUT)
         self._requests.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
         self._requests.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
         self._sequence = 0
@@ -108,14 +108,14 @@ class Channel:
         start = 0
         while start < len(requests):
             size, stop = 0, start
-            while stop < len(requests) and (stop == start or size + len(requests[stop]) <= BATCH):
+            while stop < len(requests) and (stop == start or size + len(requests[stop]) <= MAX_BATCH_BYTES):
                 size += len(requests[stop]) + 3 & ~3
                 stop += 1
-            replies += self._batch(requests[start:stop])
+            replies += self._run_batch(requests[start:stop])
             start = stop
         return replies
 
-    def _batch(self, requests: Sequence[bytes]) -> list[OSError | None]:
+    def _run_batch(self, requests: Sequence[bytes]) -> list[OSError | None]:
         first = self._sequence + 1
         self._sequence += len(requests)
         self._send(requests, first)
@@ -186,10 +186,10 @@ class Channel:
 
     def _receive(self) -> bytes:
         try:
-            return self._requests.recv(RECEIVE)
+            return self._requests.recv(MAX_DATAGRAM_BYTES)
         except TimeoutError as error:
             raise ApplyError(
-                f"the kernel did not reply to a netlink request within {TIMEOUT:.0f} seconds"
+                f"the kernel did not reply to a netlink request within {REPLY_TIMEOUT:.0f} seconds"
             ) from error
         except OSError as error:
             if error.errno != errno.ENOBUFS:
@@ -206,7 +206,7 @@ class Channel:
         dropped = False
         while True:
             try:
-                data = self.events.recv(RECEIVE)
+                data = self.events.recv(MAX_DATAGRAM_BYTES)
             except BlockingIOError:
                 return dropped
             except OSError as error:

@@ -21,9 +21,9 @@ from vswitchctl.drivers.netlink.ingress_filter import (
     changed_device,
     read_filters,
 )
-from vswitchctl.drivers.netlink.link_events import concerns, outdates
+from vswitchctl.drivers.netlink.link_events import is_relevant_event, outdates_cache
 from vswitchctl.drivers.netlink.message import get_nsid
-from vswitchctl.drivers.netlink.parse import Link, head, ingress_of, parse_nsid
+from vswitchctl.drivers.netlink.parse import Link, parse_ingress_index, parse_link_header, parse_nsid
 from vswitchctl.drivers.netlink.qdiscs import link_speeds, root_qdiscs
 from vswitchctl.drivers.netlink.reader import Assembler, read_contents, read_taps
 from vswitchctl.drivers.netlink.remover import Remover
@@ -45,19 +45,19 @@ DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
 Each name contains a slash, so it cannot collide with the name of a namespace.
 """
 
-NO_NAMESPACE = frozenset({errno.ENOENT, errno.EINVAL})
+NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
 """open(2) and setns(2) report these errors if a file is missing or is not a network namespace."""
 
 
 LINK_EVENTS = (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK)
 
-FEW_LINKS = 64
+MAX_SINGLE_LINK_READS = 64
 """If more devices than this have changed, the driver dumps all devices instead of reading each device.
 
 Each single read is a system call, and this many reads cost as much as a dump of hundreds of devices.
 """
 
-GOING_SECONDS = scaled(0.3)
+NAMESPACE_DELETION_TIMEOUT = scaled(0.3)
 """The driver waits this many seconds for another process to finish deleting an unmounted namespace."""
 
 BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon will retry the change"
@@ -82,7 +82,7 @@ class NetlinkDriver:
         self._watch = Watch()
         self._host = HostNamespaces()
         self._foreign: dict[str, tuple[int, int]] = {}
-        self._going: dict[str, float] = {}
+        self._unmounted_at: dict[str, float] = {}
         self._dirty: set[str] = {ROOT, DIRECTORY}
         self._outdated = False
         self._dirty_links: set[int] = set()
@@ -129,7 +129,7 @@ class NetlinkDriver:
         as `broken` if one of its interfaces is missing, is down or has no ownership mark.
         """
         with self._lock:
-            self._take_events()
+            self._consume_events()
             if self._news:
                 # This call has consumed the pending events, so wake the event thread to make it call
                 # `on_change`.
@@ -154,9 +154,9 @@ class NetlinkDriver:
         """
         removal = bool(changes) and changes[0].action is Action.REMOVE
         with self._lock:
-            self._look_again(changes)
+            self._recheck_ownership(changes)
             self.read()
-            changes, postponed = self._part_early(changes)
+            changes, postponed = self._reject_while_deleting(changes)
             open_channels = set(self._host.channels)
             work = (Remover if removal else Writer)(self._host, self._filters, progress or (lambda _: None))
             try:
@@ -168,7 +168,7 @@ class NetlinkDriver:
                 for name in self._host.dropped:
                     self._forget(name)
                 self._host.dropped.clear()
-                self._touched(changes, work.touched)
+                self._invalidate_changed(changes, work.touched)
             return [*postponed, *work.failures()]
 
     def repair_filters(self, foreign: ForeignDevices) -> Repair:
@@ -198,10 +198,14 @@ class NetlinkDriver:
             self.read()
             bodies = self._host.channels[ROOT].dump(rtnl.RTM_GETQDISC)
             links = self._host.contents[ROOT].by_index
-            filtered_links = (links.get(index) for index in map(ingress_of, bodies) if index is not None)
-            return frozenset(link.name for link in filtered_links if link and not self._has_only_ours(link))
+            filtered_links = (
+                links.get(index) for index in map(parse_ingress_index, bodies) if index is not None
+            )
+            return frozenset(
+                link.name for link in filtered_links if link and not self._has_only_our_filter(link)
+            )
 
-    def _has_only_ours(self, link: Link) -> bool:
+    def _has_only_our_filter(self, link: Link) -> bool:
         filters = read_filters(self._host.channels[ROOT], link.index)
         return filters.ours is not None and not filters.others
 
@@ -231,8 +235,8 @@ class NetlinkDriver:
             with self._lock:
                 if self._closing:
                     return
-                self._asleep()
-                self._take_events(ready)
+                self._drain_wake_pipe()
+                self._consume_events(ready)
                 must_notify, self._news = self._news, False
             if must_notify:
                 self._on_change()
@@ -243,7 +247,7 @@ class NetlinkDriver:
         except BlockingIOError:
             return  # The pipe is full, so the event thread will wake up anyway.
 
-    def _asleep(self) -> None:
+    def _drain_wake_pipe(self) -> None:
         """Empty the wake-up pipe.
 
         Only the event thread may call this method. Otherwise the event thread could miss a wake-up.
@@ -253,7 +257,7 @@ class NetlinkDriver:
         except BlockingIOError:
             return
 
-    def _take_events(self, ready: Collection[str] = ()) -> None:
+    def _consume_events(self, ready: Collection[str] = ()) -> None:
         """Consume the queued events, and mark the affected parts of the cache as dirty.
 
         An event does not trigger `on_change` if its part of the cache is already dirty.
@@ -280,11 +284,11 @@ class NetlinkDriver:
                 self._forget_changed_filters(kind, body)
             if name in self._dirty or kind in FILTER_EVENTS:
                 return
-            if contents is not None and not concerns(contents, kind, body):
-                self._outdated = self._outdated or (name == ROOT and outdates(contents, kind, body))
+            if contents is not None and not is_relevant_event(contents, kind, body):
+                self._outdated = self._outdated or (name == ROOT and outdates_cache(contents, kind, body))
                 return
             if name == ROOT and kind in LINK_EVENTS:
-                links.add(head(body)[1])
+                links.add(parse_link_header(body)[1])
             else:
                 self._mark(name)
 
@@ -298,13 +302,13 @@ class NetlinkDriver:
         if kind in FILTER_EVENTS and (index := changed_device(body)) is not None:
             self._news = self._filters.forget(index) or self._news
         elif kind == rtnl.RTM_DELLINK:
-            self._filters.forget(head(body)[1])
+            self._filters.forget(parse_link_header(body)[1])
 
     def _mark(self, name: str) -> None:
         self._news = self._news or name not in self._dirty
         self._dirty.add(name)
 
-    def _touched(self, changes: Sequence[Change], namespaces: set[str]) -> None:
+    def _invalidate_changed(self, changes: Sequence[Change], namespaces: set[str]) -> None:
         """Invalidate the parts of the cache that `apply` has changed.
 
         If all changes concern TAP devices, only those devices are invalidated, not whole namespaces.
@@ -321,7 +325,7 @@ class NetlinkDriver:
             if deleted:
                 # An open socket would keep the deleted namespace alive.
                 self._forget(name)
-                self._going.pop(name, None)
+                self._unmounted_at.pop(name, None)
 
     def _mounts_changed(self) -> None:
         """Detect namespaces that have been mounted or unmounted under /run/netns.
@@ -341,18 +345,24 @@ class NetlinkDriver:
             if mounted.get(name) != identity:
                 self._forget(name)
                 if name not in mounted:
-                    self._going[name] = time.monotonic()
+                    self._unmounted_at[name] = time.monotonic()
 
-    def _part_early(self, changes: Sequence[Change]) -> tuple[Sequence[Change], list[Failure]]:
+    def _reject_while_deleting(self, changes: Sequence[Change]) -> tuple[Sequence[Change], list[Failure]]:
         """Reject the changes to namespaces that another process is still deleting.
 
         Return the remaining changes and the failures. `ip netns del` first unmounts a namespace and then
         deletes its file. That command would fail if the driver recreated the namespace between the two steps.
         """
         now = time.monotonic()
-        self._going = {name: since for name, since in self._going.items() if now - since < GOING_SECONDS}
+        self._unmounted_at = {
+            name: since
+            for name, since in self._unmounted_at.items()
+            if now - since < NAMESPACE_DELETION_TIMEOUT
+        }
         being_deleted = {
-            change.key for change in changes if change.kind is Kind.NAMESPACE and change.key in self._going
+            change.key
+            for change in changes
+            if change.kind is Kind.NAMESPACE and change.key in self._unmounted_at
         }
         if not being_deleted:
             return changes, []
@@ -363,7 +373,7 @@ class NetlinkDriver:
         ]
         return [change for change in changes if change.key not in being_deleted], failures
 
-    def _look_again(self, changes: Sequence[Change]) -> None:
+    def _recheck_ownership(self, changes: Sequence[Change]) -> None:
         """Make the next read check again whether vswitchctl owns the namespaces in `changes`.
 
         The driver does not watch the namespaces of other programs, so it gets no event if such a namespace
@@ -401,7 +411,7 @@ class NetlinkDriver:
 
     def _read_taps(self, indexes: Collection[int]) -> bool:
         """Refresh the given TAP devices in the cache. Return False if the whole namespace must be read."""
-        if len(indexes) > FEW_LINKS:
+        if len(indexes) > MAX_SINGLE_LINK_READS:
             return False
         contents = read_taps(self._host.channels[ROOT], self._host.contents[ROOT], indexes)
         if contents is not None:
@@ -414,10 +424,10 @@ class NetlinkDriver:
         if name == ROOT or contents.owner is not None:
             self._host.contents[name] = contents
         else:
-            self._disown(name, channel.identity)
+            self._record_as_foreign(name, channel.identity)
             self._forget(name)
 
-    def _disown(self, name: str, identity: tuple[int, int]) -> None:
+    def _record_as_foreign(self, name: str, identity: tuple[int, int]) -> None:
         self._foreign[name] = identity
         self._host.names[name] = None
 
@@ -455,11 +465,11 @@ class NetlinkDriver:
             try:
                 channel = self._enter(name)
             except OSError as error:
-                if error.errno not in NO_NAMESPACE:
+                if error.errno not in NO_NAMESPACE_ERRNOS:
                     raise ApplyError(f"cannot enter namespace '{name}': {error.strerror}") from error
                 channel = None
             if channel is None:
-                self._disown(name, identity)
+                self._record_as_foreign(name, identity)
                 continue
             channel.identity = identity
             self._host.channels[name] = channel

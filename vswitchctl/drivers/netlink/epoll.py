@@ -48,7 +48,7 @@ class Watch:
         self._names: dict[int, str] = {}
 
     def add(self, source: Source, name: str, events: int = READABLE) -> None:
-        descriptor = _number(source)
+        descriptor = _descriptor_of(source)
         self._names[descriptor] = name
         self._epoll.register(descriptor, events)
 
@@ -57,7 +57,7 @@ class Watch:
 
         Call this method before closing the source, because the kernel reuses file descriptor numbers.
         """
-        descriptor = _number(source)
+        descriptor = _descriptor_of(source)
         if self._names.pop(descriptor, None) is not None:
             self._epoll.unregister(descriptor)
 
@@ -73,5 +73,5 @@ class Watch:
         self._epoll.close()
 
 
-def _number(source: Source) -> int:
+def _descriptor_of(source: Source) -> int:
     return source if isinstance(source, int) else source.fileno()

@@ -14,7 +14,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 )
 
 
-def learned(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
+def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
     """Return the port of each learned MAC address, grouped by Linux bridge.
 
     Addresses on the ports in `owned` are omitted.

@@ -84,7 +84,7 @@ class HostNamespaces:
     contents: dict[str, Contents] = field(default_factory=dict)
     names: dict[str, Owner | None] = field(default_factory=dict)
     dropped: set[str] = field(default_factory=set)
-    inode: int = field(default_factory=kernel.own_namespace)
+    inode: int = field(default_factory=kernel.current_namespace_inode)
 
     def link(self, namespace: str, name: str) -> Link | None:
         """Return the named device from the cache, whether or not vswitchctl manages the device."""

@@ -27,7 +27,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
     decode_reply,
     encode_request,
 )
-from vswitchctl.drivers.netlink.reader import LinkPlace
+from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.changes import Action, Change, Kind
@@ -38,16 +38,16 @@ RT_SCOPE_HOST, RT_TABLE_LOCAL, RTNH_F_ONLINK = 254, 255, 4
 RTA_EXPIRES: Final = 23
 """These routing constants are defined in linux/rtnetlink.h."""
 
-TICKS: Final = 100
+TICKS_PER_SECOND: Final = 100
 """The number of clock ticks per second (USER_HZ).
 
 RTA_CACHEINFO reports times in ticks, whereas RTA_EXPIRES expects seconds (net/ipv6/route.c).
 """
 
-SETTABLE: Final = IFA_F_NODAD | IFA_F_NOPREFIXROUTE | IFA_F_MANAGETEMPADDR
+COPIED_ADDRESS_FLAGS: Final = IFA_F_NODAD | IFA_F_NOPREFIXROUTE | IFA_F_MANAGETEMPADDR
 """The address flags that are copied to the new device. The kernel derives the other flags itself."""
 
-KEPT: Final = tuple(
+COPIED_ROUTE_ATTRIBUTES: Final = tuple(
     RTA[name]
     for name in (
         *("RTA_DST", "RTA_SRC", "RTA_GATEWAY", "RTA_PRIORITY", "RTA_PREFSRC", "RTA_METRICS", "RTA_FLOW"),
@@ -57,7 +57,7 @@ KEPT: Final = tuple(
 """The route attributes that are copied unchanged when a route moves to another device."""
 
 
-def take_over(work: Work, changes: Sequence[Change]) -> None:
+def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
     """Move the host's addresses and routes from each uplink NIC to the host's bridge port.
 
     The port also gets the MAC address of the NIC.
@@ -76,7 +76,9 @@ def take_over(work: Work, changes: Sequence[Change]) -> None:
     work.done(len(changes))
 
 
-def rescued(work: Work, doomed: Mapping[LinkPlace, Change | None]) -> dict[LinkPlace, Change | None]:
+def restore_host_addresses(
+    work: Work, doomed: Mapping[LocatedLink, Change | None]
+) -> dict[LocatedLink, Change | None]:
     """Move the host's addresses and routes back to the uplink NICs before their host ports are deleted.
 
     `doomed` has the devices that are about to be deleted. Return the devices that are safe to delete, which
@@ -122,13 +124,13 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
         for address in host_addresses
         if address["index"] == source.index and address["scope"] != RT_SCOPE_HOST
     ]
-    routes = sorted(_routes(channel.dump(rtnl.RTM_GETROUTE), source.index), key=_after_gateway)
+    routes = sorted(_select_routes(channel.dump(rtnl.RTM_GETROUTE), source.index), key=_has_gateway)
     added, deleted = Batch(), Batch()
     for address in addresses:
         added.add(change, _copy_address(address, source, target), part="an address of the host")
     for body in routes:
         request = message.request(
-            rtnl.RTM_NEWROUTE, NLM_F_CREATE | NLM_F_APPEND, _route(body, source, target)
+            rtnl.RTM_NEWROUTE, NLM_F_CREATE | NLM_F_APPEND, _copy_route(body, source, target)
         )
         # EEXIST is expected, because the kernel has already added a subnet route for each address.
         added.add(change, request, (errno.EEXIST,), "a route")
@@ -136,7 +138,7 @@ def _move(work: Work, change: Change, source: Link, target: Link) -> None:
     if not any(work.good([change])):
         return
     for body in reversed(routes):
-        request = message.request(rtnl.RTM_DELROUTE, 0, _route(body, source, source))
+        request = message.request(rtnl.RTM_DELROUTE, 0, _copy_route(body, source, source))
         deleted.add(change, request, (errno.ESRCH,), "a route")
     deleted.add(change, message.promote_secondaries(source.index))
     for address in addresses:
@@ -155,7 +157,7 @@ def _delete_address(address: ifaddrmsg) -> bytes:
 def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
     """Return the request that adds an address to the target with its lifetime, label, metric and protocol."""
     values = {name: value for name, value in address["attrs"] if name in IFA}
-    values["IFA_FLAGS"] = values.get("IFA_FLAGS", address["flags"]) & SETTABLE
+    values["IFA_FLAGS"] = values.get("IFA_FLAGS", address["flags"]) & COPIED_ADDRESS_FLAGS
     if address["family"] == socket.AF_INET6:
         # Duplicate address detection is unnecessary, because the host already uses the address on this link.
         values["IFA_FLAGS"] |= IFA_F_NODAD
@@ -168,17 +170,17 @@ def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
     return encode_request(ifaddrmsg, rtnl.RTM_NEWADDR, fields, values, flags)
 
 
-def _routes(bodies: Sequence[bytes], index: int) -> Iterator[bytes]:
+def _select_routes(bodies: Sequence[bytes], index: int) -> Iterator[bytes]:
     """Yield the routes through the device `index`, except cached routes and routes in the local table."""
     for body in bodies:
         family, *_, table, _, _, _, flags = ROUTE.unpack_from(body)
         if family in (socket.AF_INET, socket.AF_INET6) and table != RT_TABLE_LOCAL:
             route_attributes = attributes(body, ROUTE.size)
-            if not flags & RTM_F_CLONED and index in _devices(route_attributes):
+            if not flags & RTM_F_CLONED and index in _output_devices(route_attributes):
                 yield body
 
 
-def _devices(route: dict[int, bytes]) -> Iterator[int]:
+def _output_devices(route: dict[int, bytes]) -> Iterator[int]:
     """Yield the index of each output device of a route."""
     if RTA["RTA_OIF"] in route:
         yield int.from_bytes(route[RTA["RTA_OIF"]], sys.byteorder)
@@ -195,7 +197,7 @@ def _hops(multipath: bytes) -> Iterator[tuple[int, int, int]]:
         offset += max(8, length + 3 & ~3)
 
 
-def _after_gateway(body: bytes) -> bool:
+def _has_gateway(body: bytes) -> bool:
     """Return whether a route has a gateway.
 
     Such routes are sorted last, because the route to the gateway's subnet must be added first.
@@ -204,11 +206,15 @@ def _after_gateway(body: bytes) -> bool:
     return any(RTA[name] in route_attributes for name in ("RTA_GATEWAY", "RTA_VIA", "RTA_MULTIPATH"))
 
 
-def _route(body: bytes, source: Link, target: Link) -> bytes:
+def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
     """Return a copy of an encoded route that uses the device `target` instead of `source`."""
     *head, flags = ROUTE.unpack_from(body)
     route_attributes = attributes(body, ROUTE.size)
-    payload = b"".join(attribute(kind, route_attributes[kind]) for kind in KEPT if kind in route_attributes)
+    payload = b"".join(
+        attribute(kind, route_attributes[kind])
+        for kind in COPIED_ROUTE_ATTRIBUTES
+        if kind in route_attributes
+    )
     multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
     if head[0] == socket.AF_INET6:
         # The hops of an IPv6 route are added and deleted one by one (ip6_route_multipath_add and _del in
@@ -225,7 +231,7 @@ def _route(body: bytes, source: Link, target: Link) -> bytes:
     else:
         payload += attribute(RTA["RTA_OIF"], struct.pack("=i", target.index))
     cache = route_attributes.get(RTA["RTA_CACHEINFO"], b"")
-    expires = struct.unpack_from("=i", cache, 8)[0] // TICKS if len(cache) >= 12 else 0
+    expires = struct.unpack_from("=i", cache, 8)[0] // TICKS_PER_SECOND if len(cache) >= 12 else 0
     if expires > 0:
         payload += attribute(RTA_EXPIRES, struct.pack("=I", expires))
     return ROUTE.pack(*head, flags & RTNH_F_ONLINK) + payload

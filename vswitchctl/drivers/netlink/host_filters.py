@@ -11,7 +11,7 @@ from vswitchctl.drivers.netlink import ingress_filter
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.ingress_filter import PROGRAMS, IngressFilters, read_filters
-from vswitchctl.drivers.netlink.needed_filters import Need, needed_filters
+from vswitchctl.drivers.netlink.needed_filters import NeededFilter, needed_filters
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, HostFilter, Repair
 
 NO_FILTER: Final = (
@@ -35,19 +35,19 @@ class HostFilters:
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._cached: dict[int, IngressFilters] = {}
-        self._in_order: tuple[Contents, ForeignDevices] | None = None
+        self._last_verified: tuple[Contents, ForeignDevices] | None = None
 
     def forget(self, index: int) -> bool:
         """Discard the cached filters of a device, and return whether the device was in the cache."""
         was_cached = self._cached.pop(index, None) is not None
         if was_cached:
-            self._in_order = None
+            self._last_verified = None
         return was_cached
 
     def forget_all(self) -> None:
         """Discard the whole cache. This is needed if the kernel has dropped events."""
         self._cached.clear()
-        self._in_order = None
+        self._last_verified = None
 
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
         """Add filters to devices before the devices are set up or leave a bridge. Raises ApplyError.
@@ -84,24 +84,30 @@ class HostFilters:
         The function `take_events` consumes the kernel's events. It is called after the changes and before the
         devices are read again, so that our own changes do not cause another reconcile pass.
         """
-        if self._in_order is not None and self._in_order[0] is root and self._in_order[1] == foreign:
+        if (
+            self._last_verified is not None
+            and self._last_verified[0] is root
+            and self._last_verified[1] == foreign
+        ):
             return Repair()
         needs = self._needs(root, foreign, self._filters)
-        wrong = [need for need in needs if _state(need, self._filters(need.link.index))[0]]
+        wrong = [need for need in needs if _diagnose_filters(need, self._filters(need.link.index))[0]]
         if not wrong:
-            self._in_order = root, foreign
+            self._last_verified = root, foreign
             return Repair()
         lacking = {need.link.index for need in wrong if self._filters(need.link.index).ours is None}
         errors = self._set({need.link.index: need.kind for need in wrong if need.kind is not None})
         errors |= self._delete(need.link.index for need in wrong if need.kind is None)
         take_events()
-        return self._result(wrong, lacking, errors)
+        return self._verify_repair(wrong, lacking, errors)
 
     def report(self, root: Contents, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
         """Return the state of each device that receives frames from endpoints, without using the cache."""
         filters_of = cache(partial(read_filters, self._channel))
         return tuple(
-            DeviceProtection(need.owner, need.link.name, *_state(need, filters_of(need.link.index)))
+            DeviceProtection(
+                need.owner, need.link.name, *_diagnose_filters(need, filters_of(need.link.index))
+            )
             for need in self._needs(root, foreign, filters_of)
             if need.owner is not None
         )
@@ -109,7 +115,7 @@ class HostFilters:
     @staticmethod
     def _needs(
         root: Contents, foreign: ForeignDevices, filters_of: Callable[[int], IngressFilters]
-    ) -> Iterator[Need]:
+    ) -> Iterator[NeededFilter]:
         return needed_filters(root, foreign, lambda index: filters_of(index).ours is not None)
 
     def _filters(self, index: int) -> IngressFilters:
@@ -117,14 +123,16 @@ class HostFilters:
             self._cached[index] = read_filters(self._channel, index)
         return self._cached[index]
 
-    def _result(self, wrong: Sequence[Need], lacking: set[int], errors: Mapping[int, OSError]) -> Repair:
+    def _verify_repair(
+        self, wrong: Sequence[NeededFilter], lacking: set[int], errors: Mapping[int, OSError]
+    ) -> Repair:
         """Read the changed devices back, and sort them into repaired and failed devices."""
         added, failed = list[DeviceProtection](), list[DeviceProtection]()
         for need in wrong:
             index, error = need.link.index, errors.get(need.link.index)
             if need.owner is None or (error is not None and error.errno == errno.ENODEV):
                 continue
-            problem, exposed = _state(need, self._filters(index))
+            problem, exposed = _diagnose_filters(need, self._filters(index))
             if problem:
                 if error is not None:
                     problem = f"{problem} (the kernel reported this error: {error.strerror})"
@@ -166,7 +174,7 @@ class HostFilters:
         return {index: error for index, error in replies if error is not None}
 
 
-def _state(need: Need, filters: IngressFilters) -> tuple[str, bool]:
+def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> tuple[str, bool]:
     """Return what is wrong with the filters of a device, and whether frames can reach the host."""
     name = need.link.name
     if filters.ours is need.kind:

@@ -13,7 +13,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_PERMANENT
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
 
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, RT_TABLE_MAIN
-from vswitchctl.drivers.netlink.uses import ON_TOP
+from vswitchctl.drivers.netlink.uses import UPPER_DEVICE_KINDS
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import parse_alias
@@ -38,8 +38,8 @@ def read_host_network() -> HostNetwork:
     names = {link["index"]: _text(link.get("IFLA_IFNAME")) for link in links}
     routes.sort(key=lambda route: (route["table"] != RT_TABLE_MAIN, route.get("RTA_PRIORITY") or 0))
     return HostNetwork(
-        interfaces=tuple(_interface(link, links, addresses, names) for link in links),
-        routes=tuple(path for route in routes for path in _paths(route, names)),
+        interfaces=tuple(_parse_interface(link, links, addresses, names) for link in links),
+        routes=tuple(path for route in routes for path in _expand_next_hops(route, names)),
         neighbours=frozenset(IPv4Address(row.get("NDA_DST")) for row in neighbours if row.get("NDA_LLADDR")),
     )
 
@@ -64,7 +64,7 @@ def _state(flags: int) -> LinkState:
     return LinkState.UP if flags & IFF_LOWER_UP else LinkState.NO_CARRIER
 
 
-def _interface(
+def _parse_interface(
     link: Any, links: Sequence[Any], addresses: Sequence[Any], names: Mapping[int | None, str]
 ) -> HostInterface:
     index, kind = link["index"], _kind(link)
@@ -79,7 +79,7 @@ def _interface(
         promiscuous=bool(link.get("IFLA_PROMISCUITY")),
         master=names.get(link.get("IFLA_MASTER"), ""),
         peer=names.get(_linked_index(link), "") if kind == "veth" else "",
-        upper_kinds=ON_TOP & {_kind(upper) for upper in links if _linked_index(upper) == index},
+        upper_kinds=UPPER_DEVICE_KINDS & {_kind(upper) for upper in links if _linked_index(upper) == index},
         addresses=tuple(
             IPv4Interface((address.get("IFA_LOCAL"), address["prefixlen"]))
             for address in own_addresses
@@ -90,7 +90,7 @@ def _interface(
     )
 
 
-def _paths(route: Any, names: Mapping[int | None, str]) -> Iterator[HostRoute]:
+def _expand_next_hops(route: Any, names: Mapping[int | None, str]) -> Iterator[HostRoute]:
     """Yield a route once for each of its next hops."""
     if route["table"] == RT_TABLE_LOCAL:
         return

@@ -23,7 +23,7 @@ from vswitchctl.drivers.syscalls import (
     mount,
 )
 
-MARK_SIZE = 512
+MAX_MARK_LENGTH = 512
 """At most this many characters of an ownership mark are read from a file.
 
 The mark contains a device alias, which has at most 255 characters (IFALIASZ).
@@ -84,7 +84,7 @@ def raise_file_limit() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
-def own_namespace() -> int:
+def current_namespace_inode() -> int:
     """Return the inode number of the calling thread's network namespace."""
     return Path("/proc/thread-self/ns/net").stat().st_ino
 
@@ -122,7 +122,7 @@ def read_mark(name: str) -> str:
     """
     try:
         with (NETNS_DIR / name).open(errors="replace") as file:
-            return file.read(MARK_SIZE)
+            return file.read(MAX_MARK_LENGTH)
     except OSError:
         return ""
 
@@ -135,7 +135,7 @@ def name_namespace(name: str, mark: str) -> None:
     """
     path = NETNS_DIR / name
     try:
-        _place(path, mark)
+        _create_marked_file(path, mark)
     except FileExistsError:
         old_mark = read_mark(name)
         if named_namespaces().get(name) is not None or (old_mark and _host_of(old_mark) != _host_of(mark)):
@@ -154,11 +154,11 @@ def _host_of(mark: str) -> str:
     return mark.rpartition(" ")[2]
 
 
-def _place(path: Path, mark: str) -> None:
+def _create_marked_file(path: Path, mark: str) -> None:
     """Create a file that contains the ownership mark, atomically if the file system has O_TMPFILE."""
     directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        file, has_name = _file(path)
+        file, has_name = _open_new_file(path)
         try:
             os.write(file, mark.encode())
             if not has_name:
@@ -171,7 +171,7 @@ def _place(path: Path, mark: str) -> None:
         os.close(directory)
 
 
-def _file(path: Path) -> tuple[int, bool]:
+def _open_new_file(path: Path) -> tuple[int, bool]:
     """Create a file, and return its descriptor and whether the file already has a name.
 
     The file is created without a name if the file system supports O_TMPFILE.
@@ -184,7 +184,7 @@ def _file(path: Path) -> tuple[int, bool]:
     return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), True
 
 
-def drop_namespace(name: str) -> None:
+def delete_namespace(name: str) -> None:
     """Unmount a namespace and delete its file. The kernel destroys the namespace once it is unused."""
     path = NETNS_DIR / name
     try:
@@ -244,7 +244,7 @@ def set_tx_checksum(descriptor: int, device: str, on: bool) -> None:
     _ethtool(descriptor, device, ETHTOOL_STXCSUM, int(on))
 
 
-def make_tun(device: str, user: int | None) -> None:
+def create_tun(device: str, user: int | None) -> None:
     """Create or open a TUN device in the calling thread's namespace, and make the device persistent."""
     descriptor = os.open("/dev/net/tun", os.O_RDWR | os.O_CLOEXEC)
     try:
@@ -262,7 +262,7 @@ def forwards() -> bool:
     return all(path.read_text().strip() == "1" for path in FORWARDING if path.exists())
 
 
-def forward() -> None:
+def enable_forwarding() -> None:
     """Turn on IP forwarding in the calling thread's namespace (see ip-sysctl in the Linux docs)."""
     for path in FORWARDING:
         if path.exists():

@@ -12,15 +12,15 @@ from vswitchctl.drivers.netlink.parse import (
     TAP,
     Address,
     Link,
-    head,
     is_foreign_route,
     parse_address,
     parse_link,
+    parse_link_header,
 )
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
-def concerns(contents: Contents | None, kind: int, body: bytes) -> bool:
+def is_relevant_event(contents: Contents | None, kind: int, body: bytes) -> bool:
     """Return whether a netlink event may change the state that the driver reports.
 
     Most events about the devices of other programs are irrelevant.
@@ -28,26 +28,28 @@ def concerns(contents: Contents | None, kind: int, body: bytes) -> bool:
     if contents is None:
         return True
     if kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
-        return _link_concerns(contents, kind, body)
+        return _is_relevant_link_event(contents, kind, body)
     if kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
-        return _address_concerns(contents, kind, body)
+        return _is_relevant_address_event(contents, kind, body)
     return kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE) and not is_foreign_route(body)
 
 
-def _link_concerns(contents: Contents, kind: int, body: bytes) -> bool:
-    family, index = head(body)
+def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
+    family, index = parse_link_header(body)
     before = contents.by_index.get(index)
     if before is not None and (before.owner is not None or before.index == LO_INDEX):
         return True
     if before is not None and before.tun and before.marked:
         return True
     if family == socket.AF_UNSPEC and kind == rtnl.RTM_NEWLINK:
-        return before is None or _seen(before, contents) != _seen(parse_link(body), contents)
+        return before is None or _watched_attributes(before, contents) != _watched_attributes(
+            parse_link(body), contents
+        )
     # A message of family AF_BRIDGE is about a bridge port; the device still exists.
     return family == socket.AF_UNSPEC and before is not None
 
 
-def _seen(link: Link, contents: Contents) -> tuple[object, ...]:
+def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
     """Return the attributes that the driver watches on a device of another program.
 
     For a TAP device, the attributes include the master. More attributes are watched on a device that may
@@ -67,30 +69,32 @@ def _details(link: Link) -> tuple[object, ...]:
     return link.mac, link.mtu, link.up, link.master
 
 
-def outdates(contents: Contents, kind: int, body: bytes) -> bool:
+def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
     """Return whether an event changes minor attributes of a device that vswitchctl does not manage.
 
     Such an event makes the next read refresh the cache, but does not trigger the `on_change` callback.
     """
-    if kind == rtnl.RTM_NEWLINK and head(body)[0] == socket.AF_UNSPEC:
-        before = contents.by_index.get(head(body)[1])
+    if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
+        before = contents.by_index.get(parse_link_header(body)[1])
         # TAP devices are skipped, because the driver does not use their MAC address or MTU.
         is_tracked = before is not None and before.kind != TAP
         return is_tracked and before is not None and _details(before) != _details(parse_link(body))
-    return kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR) and _is_news(contents, kind, parse_address(body))
+    return kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR) and _changes_addresses(
+        contents, kind, parse_address(body)
+    )
 
 
-def _address_concerns(contents: Contents, kind: int, body: bytes) -> bool:
+def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bool:
     address = parse_address(body)
     link = contents.by_index.get(address.index)
     # The kernel adds and removes link-local addresses by itself, and marks them as its own.
     if link is not None and link.marked is not None:
         return address.protocol in (None, ROUTE_PROTOCOL)
     has_tunnels = link is not None and (link.promiscuous or link.index in contents.given)
-    return has_tunnels and _is_news(contents, kind, address)
+    return has_tunnels and _changes_addresses(contents, kind, address)
 
 
-def _is_news(contents: Contents, kind: int, address: Address) -> bool:
+def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
     """Return whether an event really adds or removes a global address in the root namespace.
 
     The kernel repeats the event for an address that it has learned from router advertisements.

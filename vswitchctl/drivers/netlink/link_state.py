@@ -82,9 +82,9 @@ class UplinkDevices:
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        self._taken: dict[str, int] = {}
+        self._brought_up: dict[str, int] = {}
         with suppress(OSError, ValueError, TypeError):  # Without the file, all devices count as new.
-            self._taken = dict(json.loads(file.read_text(encoding="utf-8")))
+            self._brought_up = dict(json.loads(file.read_text(encoding="utf-8")))
 
     def take(self, names: Collection[str]) -> None:
         """Bring up the new devices among `names`, and forget the devices that are no longer uplinks."""
@@ -92,13 +92,13 @@ class UplinkDevices:
         for name in names:
             with suppress(OSError):  # The device has just been deleted.
                 indexes[name] = socket.if_nametoindex(name)
-        if indexes == self._taken:
+        if indexes == self._brought_up:
             return
-        new_devices = [name for name, index in indexes.items() if self._taken.get(name) != index]
+        new_devices = [name for name, index in indexes.items() if self._brought_up.get(name) != index]
         for name, error in _set_links({name: {"state": "up"} for name in new_devices}).items():
             # A warning is enough, because the health checks will report that the device is down.
             LOG.warning("cannot bring up uplink device %s: %s", name, error.strerror)
-        self._taken = indexes
+        self._brought_up = indexes
         try:
             self._file.write_text(json.dumps(indexes), encoding="utf-8")
         except OSError as error:

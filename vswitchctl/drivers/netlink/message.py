@@ -69,12 +69,12 @@ QDISC = struct.Struct("=BxxxiIII")
 ATTRIBUTE = struct.Struct("=HH")
 
 
-def numbers(message: type) -> dict[str, int]:
+def attribute_numbers(message: type) -> dict[str, int]:
     """Return the number of each attribute of a pyroute2 message class, by attribute name."""
     return {row[0]: number for number, row in enumerate(message.nla_map)}  # type: ignore[attr-defined]
 
 
-IFLA, IFA, RTA, NETNSA = (numbers(kind) for kind in (ifinfmsg, ifaddrmsg, rtmsg, nsidmsg))
+IFLA, IFA, RTA, NETNSA = (attribute_numbers(kind) for kind in (ifinfmsg, ifaddrmsg, rtmsg, nsidmsg))
 
 
 def attribute(kind: int, payload: bytes) -> bytes:
@@ -121,7 +121,7 @@ class VethPeer:
     descriptor: int | None
 
 
-def _new(name: str, mtu: int) -> bytes:
+def _new_link_attributes(name: str, mtu: int) -> bytes:
     """Encode the attributes that every new device needs.
 
     A new device has no alias yet, so the device group UNFINISHED identifies it as a device of vswitchctl.
@@ -139,7 +139,7 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 
     The kernel replies ENOTCONN if the same request brings the peer up.
     """
-    inner = _new(peer.name, peer.mtu)
+    inner = _new_link_attributes(peer.name, peer.mtu)
     if peer.mac is not None:
         inner += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(peer.mac))
     if peer.descriptor is not None:
@@ -149,7 +149,7 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
         attribute(IFLA_INFO_KIND, b"veth\0"),
         _nested(IFLA_INFO_DATA, _nested(VETH_INFO_PEER, inner)),
     )
-    outer = _new(name, mtu)
+    outer = _new_link_attributes(name, mtu)
     if mac is not None:
         outer += attribute(IFLA["IFLA_ADDRESS"], mac_bytes(mac))
     return _message(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, outer + info)
@@ -162,10 +162,12 @@ def new_bridge(name: str, mtu: int) -> bytes:
     later. Only a real change of the MTU stops the kernel from adjusting it automatically
     (br_mtu_auto_adjust).
     """
-    return _message(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new(name, mtu ^ 1) + _PLAIN_BRIDGE)
+    return _message(
+        rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new_link_attributes(name, mtu ^ 1) + _PLAIN_BRIDGE
+    )
 
 
-def plain_bridge(name: str) -> bytes:
+def disable_stp_and_snooping(name: str) -> bytes:
     """Return the request that turns off STP and multicast snooping on a Linux bridge.
 
     The bridge then floods frames with unknown destinations.
@@ -181,7 +183,7 @@ _PLAIN_BRIDGE = _nested(
 )
 
 
-def no_learning(name: str) -> bytes:
+def disable_learning(name: str) -> bytes:
     """Return the request that turns off MAC learning on a Linux bridge.
 
     The request sets the ageing time to 0 (see br_fdb_update in net/bridge of Linux).
@@ -224,7 +226,7 @@ def set_link(
     return _message(rtnl.RTM_NEWLINK, 0, body)
 
 
-def no_link_local(name: str) -> bytes:
+def disable_link_local(name: str) -> bytes:
     """Return the request that turns off a device's automatic IPv6 link-local address.
 
     A device that only forwards frames needs no address.

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.parse import TAP, Link
-from vswitchctl.drivers.netlink.uses import ON_TOP
+from vswitchctl.drivers.netlink.uses import UPPER_DEVICE_KINDS
 from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
 from vswitchctl.model.state.resources import Owner
 
@@ -20,7 +20,7 @@ KERNEL_DATAPATH: Final = "openvswitch"
 """This is the link kind of the device `ovs-system`, the master of every port of the kernel datapath."""
 
 
-class Need(NamedTuple):
+class NeededFilter(NamedTuple):
     """Pairs a device with the filter that it needs. `kind` is None if our filter must be absent."""
 
     link: Link
@@ -30,8 +30,8 @@ class Need(NamedTuple):
 
 def needed_filters(
     root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool]
-) -> Iterator[Need]:
-    """Yield a `Need` for each device in the root namespace that has our filter or may get it.
+) -> Iterator[NeededFilter]:
+    """Yield a `NeededFilter` for each device in the root namespace that has our filter or may get it.
 
     The function `has_filter` receives a device index, and returns whether that device has our filter now.
     """
@@ -40,18 +40,20 @@ def needed_filters(
         if link.name in foreign.uplinks and link.marked is None:
             is_idle = not _is_used_by_host(root, link)
             yield (
-                Need(link, foreign.uplinks[link.name], HostFilter.ALL) if is_idle else Need(link, None, None)
+                NeededFilter(link, foreign.uplinks[link.name], HostFilter.ALL)
+                if is_idle
+                else NeededFilter(link, None, None)
             )
         elif link.kind == TAP:
             yield _tap_need(root, link, foreign, has_filter)
         elif link.kind == "bridge":
             if owner is not None:
-                yield Need(link, owner, HostFilter.ALL)
+                yield NeededFilter(link, owner, HostFilter.ALL)
         elif owner is not None:
             if not is_host_port(owner):
-                yield Need(link, owner, _veth_filter(root, link))
+                yield NeededFilter(link, owner, _veth_filter(root, link))
         elif has_filter(link.index) and (foreign.has_all_uplinks or _is_used_by_host(root, link)):
-            yield Need(link, None, None)
+            yield NeededFilter(link, None, None)
 
 
 def is_host_port(owner: Owner) -> bool:
@@ -75,7 +77,7 @@ def is_kernel_port(root: Contents, link: Link) -> bool:
 def _is_used_by_host(root: Contents, link: Link) -> bool:
     """Return whether a device has an IP address or a master, or carries a device such as a VLAN device."""
     return bool(root.everyones.get(link.index) or link.master) or any(
-        upper.kind in ON_TOP and upper.peer == link.index and upper.peer_nsid is None
+        upper.kind in UPPER_DEVICE_KINDS and upper.peer == link.index and upper.peer_nsid is None
         for upper in root.by_index.values()
     )
 
@@ -95,17 +97,19 @@ def _veth_filter(root: Contents, link: Link) -> HostFilter | None:
     return HostFilter.ALL if _linux_bridge_of(root, link) is None else HostFilter.LINK_LOCAL
 
 
-def _tap_need(root: Contents, link: Link, foreign: ForeignDevices, has_filter: Callable[[int], bool]) -> Need:
+def _tap_need(
+    root: Contents, link: Link, foreign: ForeignDevices, has_filter: Callable[[int], bool]
+) -> NeededFilter:
     owner, bridge = link.marked, _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
-        return Need(link, owner, None)
+        return NeededFilter(link, owner, None)
     # When libvirtd starts, it may put a TAP device back into a Linux bridge. The TAP device then stays in the
     # device group PLUGGED.
     if owner is not None and (bridge is None or link.group == PLUGGED):
-        return Need(link, owner, HostFilter.ALL)
+        return NeededFilter(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)
     if bridge_owner is not None and (
         owner is not None or link.name in foreign.taps or has_filter(link.index)
     ):
-        return Need(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
-    return Need(link, None, None)
+        return NeededFilter(link, owner or bridge_owner, HostFilter.LINK_LOCAL)
+    return NeededFilter(link, None, None)

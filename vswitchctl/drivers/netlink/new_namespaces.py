@@ -15,7 +15,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from vswitchctl.drivers.syscalls import unshare
 
-AHEAD = 16
+MAX_PREPARED_NAMESPACES = 16
 """At most this many namespaces are created in advance."""
 
 
@@ -24,14 +24,14 @@ class NewNamespaces:
 
     def __init__(self, count: int) -> None:
         self._thread = ThreadPoolExecutor(1, "new-namespaces")
-        self._left = count
+        self._remaining = count
         self._coming = deque[Future[int]]()
 
     def take(self) -> int:
         """Return a file descriptor of the next new namespace, which the caller must close. Raises OSError."""
-        while self._left and len(self._coming) < AHEAD:
-            self._left -= 1
-            self._coming.append(self._thread.submit(_create))
+        while self._remaining and len(self._coming) < MAX_PREPARED_NAMESPACES:
+            self._remaining -= 1
+            self._coming.append(self._thread.submit(_create_namespace))
         return self._coming.popleft().result()
 
     def close(self) -> None:
@@ -42,6 +42,6 @@ class NewNamespaces:
                 os.close(future.result())
 
 
-def _create() -> int:
+def _create_namespace() -> int:
     unshare()
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)

@@ -46,7 +46,7 @@ from vswitchctl.drivers.netlink.message import (
 )
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL, Owner, RouteSpec, parse_alias
 
-MADE = ("veth", "bridge")
+CREATED_KINDS = ("veth", "bridge")
 """The driver creates devices of these kinds."""
 
 IFLA_TUN_OWNER, IFLA_TUN_TYPE, IFLA_TUN_PERSIST = 1, 3, 6
@@ -81,7 +81,7 @@ class Tun:
     kept: bool
 
 
-def _tun(data: bytes) -> Tun | None:
+def _parse_tun(data: bytes) -> Tun | None:
     fields = attributes(data, 0)
     if fields.get(IFLA_TUN_TYPE) != b"\x01":  # Type 1 is IFF_TUN and type 2 is IFF_TAP (linux/if_tun.h).
         return None
@@ -125,7 +125,7 @@ class Link:
 
         Return None for other kinds of devices, and for devices that vswitchctl does not manage.
         """
-        return parse_alias(self.alias) if self.kind in MADE else None
+        return parse_alias(self.alias) if self.kind in CREATED_KINDS else None
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
@@ -145,10 +145,10 @@ class Link:
     @property
     def unfinished(self) -> bool:
         """Return whether the daemon created this device but crashed before setting its ownership mark."""
-        return self.group == UNFINISHED and not self.alias and self.kind in MADE
+        return self.group == UNFINISHED and not self.alias and self.kind in CREATED_KINDS
 
 
-def ingress_of(body: bytes) -> int | None:
+def parse_ingress_index(body: bytes) -> int | None:
     """Return the device's ifindex if an RTM_NEWQDISC message describes an ingress qdisc, or else None."""
     _, index, _, parent, _ = QDISC.unpack_from(body)
     return index if parent == TC_H_INGRESS else None
@@ -183,7 +183,7 @@ def parse_link(body: bytes) -> Link:
         peer_nsid=number("IFLA_LINK_NETNSID") if IFLA["IFLA_LINK_NETNSID"] in fields else None,
         stp=any(options.get(IFLA_BR_STP_STATE, b"")),
         multicast_snooping=any(options.get(IFLA_BR_MCAST_SNOOPING, b"")),
-        tun=_tun(info.get(IFLA_INFO_DATA, b"")) if kind == TAP else None,
+        tun=_parse_tun(info.get(IFLA_INFO_DATA, b"")) if kind == TAP else None,
     )
 
 
@@ -212,11 +212,11 @@ def parse_address(body: bytes) -> Address:
     fields = attributes(body, ADDRESS.size)
     packed = fields.get(IFA["IFA_LOCAL"]) or fields.get(IFA["IFA_ADDRESS"]) or bytes(4)
     protocol = fields.get(IFA["IFA_PROTO"])
-    return Address(index, f"{_address(packed)}/{length}", scope, protocol[0] if protocol else None)
+    return Address(index, f"{_format_address(packed)}/{length}", scope, protocol[0] if protocol else None)
 
 
 @lru_cache(maxsize=16384)
-def _address(packed: bytes) -> str:
+def _format_address(packed: bytes) -> str:
     """Format a packed IP address as text.
 
     The result is cached, because all namespaces have the same loopback addresses and each address is read
@@ -239,7 +239,7 @@ def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
             yield address
 
 
-def head(body: bytes) -> tuple[int, int]:
+def parse_link_header(body: bytes) -> tuple[int, int]:
     """Return the address family and the ifindex from the header of a link message."""
     return body[0], LINK.unpack_from(body)[2]
 

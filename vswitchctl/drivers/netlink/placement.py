@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from vswitchctl.drivers.netlink.host import HostNamespaces
-from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
+from vswitchctl.drivers.netlink.reader import LocatedLink, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import refused
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
@@ -25,12 +25,12 @@ class Placement:
     """
 
     bridges: set[int] = field(default_factory=set)
-    pairs: dict[int, tuple[LinkPlace, LinkPlace]] = field(default_factory=dict)
-    doomed: dict[LinkPlace, Change | None] = field(default_factory=dict)
+    pairs: dict[int, tuple[LocatedLink, LocatedLink]] = field(default_factory=dict)
+    doomed: dict[LocatedLink, Change | None] = field(default_factory=dict)
     refused: list[tuple[Change, str]] = field(default_factory=list)
 
 
-def place(host: HostNamespaces, bridges: Sequence[Change], veths: Sequence[Change]) -> Placement:
+def plan_placement(host: HostNamespaces, bridges: Sequence[Change], veths: Sequence[Change]) -> Placement:
     """Decide which existing devices to reuse or delete, and which changes to refuse."""
     placement = Placement()
     for change in bridges:
@@ -53,30 +53,30 @@ def _place_bridge(host: HostNamespaces, change: Change, placement: Placement) ->
     if link is None:
         return
     if link.owner is None and not link.unfinished:
-        placement.refused.append((change, _device_taken(link.name)))
+        placement.refused.append((change, _describe_name_conflict(link.name)))
     elif link.kind == "bridge" and not link.unfinished:
         placement.bridges.add(id(change))
     else:
-        placement.doomed[LinkPlace(ROOT, link)] = change
+        placement.doomed[LocatedLink(ROOT, link)] = change
 
 
 def _place_pair(
-    host: HostNamespaces, change: Change, owned: Mapping[str, list[LinkPlace]], placement: Placement
+    host: HostNamespaces, change: Change, owned: Mapping[str, list[LocatedLink]], placement: Placement
 ) -> None:
     spec: VethSpec = change.desired
     marked = owned.get(str(change.key), [])
-    pair = _pair_in_place(host, spec, marked)
+    pair = _find_reusable_pair(host, spec, marked)
     if pair is None:
         for end in (spec.a, spec.b):
-            occupant = _occupant(host, end)
+            occupant = _find_existing_device(host, end)
             if occupant is None or occupant in marked:
                 continue
             if (
                 occupant.link.owner is None
                 and not occupant.link.unfinished
-                and not _peer_of(occupant, marked, host)
+                and not _is_peer_of(occupant, marked, host)
             ):
-                placement.refused.append((change, _device_taken(end.name, end.namespace)))
+                placement.refused.append((change, _describe_name_conflict(end.name, end.namespace)))
                 return
             placement.doomed[occupant] = change
     else:
@@ -86,31 +86,31 @@ def _place_pair(
             placement.doomed[stray] = change
 
 
-def _occupant(host: HostNamespaces, end: VethEnd) -> LinkPlace | None:
+def _find_existing_device(host: HostNamespaces, end: VethEnd) -> LocatedLink | None:
     link = host.link(end.namespace, end.name)
-    return LinkPlace(end.namespace, link) if link is not None else None
+    return LocatedLink(end.namespace, link) if link is not None else None
 
 
-def _pair_in_place(
-    host: HostNamespaces, spec: VethSpec, marked: Sequence[LinkPlace]
-) -> tuple[LinkPlace, LinkPlace] | None:
+def _find_reusable_pair(
+    host: HostNamespaces, spec: VethSpec, marked: Sequence[LocatedLink]
+) -> tuple[LocatedLink, LocatedLink] | None:
     """Return the two interfaces of an existing veth pair if the pair can be reused, or else None.
 
     Both interfaces must have the desired name and namespace, and at least one interface must have the
     ownership mark.
     """
-    a, b = _occupant(host, spec.a), _occupant(host, spec.b)
+    a, b = _find_existing_device(host, spec.a), _find_existing_device(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):
         return None
     return (a, b) if a in marked or b in marked else None
 
 
-def _peer_of(located: LinkPlace, marked: Sequence[LinkPlace], host: HostNamespaces) -> bool:
+def _is_peer_of(located: LocatedLink, marked: Sequence[LocatedLink], host: HostNamespaces) -> bool:
     """Return whether the device `located` is the veth peer of an interface in `marked`."""
     return any(are_peers(located, end, host.contents) for end in marked)
 
 
-def taken(change: Change, error: OSError) -> str:
+def describe_creation_error(change: Change, error: OSError) -> str:
     """Return the error message for a device that could not be created.
 
     Either another device has taken the name since the last read, or the kernel has refused the request.
@@ -119,10 +119,10 @@ def taken(change: Change, error: OSError) -> str:
         return refused(change, error)
     spec: Any = change.desired
     name = change.name if change.kind is Kind.LINUX_BRIDGE else f"{spec.a.name}' or '{spec.b.name}"
-    return _device_taken(name)
+    return _describe_name_conflict(name)
 
 
-def _device_taken(name: str, namespace: str = ROOT) -> str:
+def _describe_name_conflict(name: str, namespace: str = ROOT) -> str:
     if namespace:
         return (
             f"device '{name}' already exists in namespace '{namespace}' and is not managed by vswitchctl; "

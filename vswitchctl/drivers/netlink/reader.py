@@ -68,7 +68,7 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         unchecksummed=frozenset(link.index for link in ends if not _tx_checksum(channel, link)),
         nsid=channel.nsid,
         by_index=by_index,
-        forwarding=has_tun and _forwards(namespace),
+        forwarding=has_tun and _is_forwarding(namespace),
         everyones=_by_index(global_addresses),
         given=own_addresses,
         root=is_root,
@@ -115,7 +115,7 @@ def _tx_checksum(channel: Channel, link: Link) -> bool:
         return True
 
 
-def _forwards(namespace: str) -> bool:
+def _is_forwarding(namespace: str) -> bool:
     try:
         return run_in_namespace(namespace, kernel.forwards)
     except OSError:  # The namespace has just been deleted, and an event will report that.
@@ -123,26 +123,26 @@ def _forwards(namespace: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class LinkPlace:
+class LocatedLink:
     """Pairs a network device with the name of its namespace."""
 
     namespace: str
     link: Link
 
 
-def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LinkPlace]]:
+def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LocatedLink]]:
     """Group the veth interfaces by their ownership mark, and sort each group by namespace and name."""
-    by_owner: dict[str, list[LinkPlace]] = defaultdict(list)
+    by_owner: dict[str, list[LocatedLink]] = defaultdict(list)
     for namespace, namespace_contents in contents.items():
         for link in namespace_contents.links.values():
             if link.kind == "veth" and (owner := link.owner) is not None:
-                by_owner[owner.text].append(LinkPlace(namespace, link))
+                by_owner[owner.text].append(LocatedLink(namespace, link))
     for ends in by_owner.values():
         ends.sort(key=lambda end: (end.namespace, end.link.name))
     return by_owner
 
 
-def are_peers(a: LinkPlace, b: LinkPlace, contents: Mapping[str, Contents]) -> bool:
+def are_peers(a: LocatedLink, b: LocatedLink, contents: Mapping[str, Contents]) -> bool:
     """Return whether two devices are the two interfaces of the same veth pair."""
     if a.link.kind != "veth" or b.link.kind != "veth":
         return False
@@ -157,16 +157,16 @@ def are_peers(a: LinkPlace, b: LinkPlace, contents: Mapping[str, Contents]) -> b
     return a.link.peer_nsid is not None and b.link.peer_nsid is not None
 
 
-def _unmarked_peers(ends: Sequence[LinkPlace], contents: Mapping[str, Contents]) -> Iterator[LinkPlace]:
+def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents]) -> Iterator[LocatedLink]:
     """Yield the veth peers of `ends` that are in the root namespace and have no ownership mark."""
     for end in ends:
         link = contents[ROOT].by_index.get(end.link.peer)
-        if link is not None and link.owner is None and are_peers(LinkPlace(ROOT, link), end, contents):
-            yield LinkPlace(ROOT, link)
+        if link is not None and link.owner is None and are_peers(LocatedLink(ROOT, link), end, contents):
+            yield LocatedLink(ROOT, link)
 
 
 @dataclass(frozen=True, slots=True)
-class Pairs:
+class VethPairs:
     """Holds the veth pairs that vswitchctl manages.
 
     `whole` holds the intact pairs and `broken` the damaged pairs, both keyed by owner. `ends` gives the owner
@@ -178,9 +178,9 @@ class Pairs:
     ends: dict[str, Owner | None]
 
 
-def pairs(contents: Mapping[str, Contents]) -> Pairs:
+def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
     """Find the veth pairs of vswitchctl in the given namespaces, and classify them as intact or broken."""
-    veth_pairs = Pairs({}, {}, {})
+    veth_pairs = VethPairs({}, {}, {})
     for key, ends in ends_by_owner(contents).items():
         specs = tuple(contents[end.namespace].end(end.namespace, end.link) for end in ends)
         owner = ends[0].link.owner
@@ -198,7 +198,7 @@ class Assembler:
     """Builds the host's observed state, and caches the veth pairs as long as only TAP devices change."""
 
     def __init__(self) -> None:
-        self._known: tuple[tuple[object, ...], Pairs] | None = None
+        self._known: tuple[tuple[object, ...], VethPairs] | None = None
 
     def assemble(
         self, contents: Mapping[str, Contents], names: Mapping[str, Owner | None]
@@ -210,12 +210,12 @@ class Assembler:
         """
         inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
         if self._known is None or self._known[0] != inputs:
-            self._known = inputs, pairs(contents)
+            self._known = inputs, find_veth_pairs(contents)
         return _assemble(contents, names, self._known[1])
 
 
 def _assemble(
-    contents: Mapping[str, Contents], names: Mapping[str, Owner | None], veths: Pairs
+    contents: Mapping[str, Contents], names: Mapping[str, Owner | None], veths: VethPairs
 ) -> ObservedNetlink:
     root = contents[ROOT]
     state = NetlinkState(namespaces=_namespaces(contents, names), veths=veths.whole)
@@ -246,7 +246,7 @@ def _assemble(
         foreign_bridges=frozenset(
             link.name for link in root.links.values() if link.kind == "bridge" and link.owner is None
         ),
-        addressed=dict(_addressed(root)),
+        addressed=dict(_devices_with_addresses(root)),
         routes=root.routes,
     )
 
@@ -265,7 +265,7 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
             yield name, HostPortSpec(owner, port.name, moved)
 
 
-def _addressed(root: Contents) -> Iterator[tuple[str, Device]]:
+def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
     """Yield the devices of the root namespace with their IP addresses.
 
     TAP devices and the devices of vswitchctl are included only if they have an address.

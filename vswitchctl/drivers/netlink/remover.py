@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, underlays
-from vswitchctl.drivers.netlink.reader import LinkPlace, are_peers, ends_by_owner
+from vswitchctl.drivers.netlink.reader import LocatedLink, are_peers, ends_by_owner
 from vswitchctl.drivers.netlink.requests import Work, refused
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.resources import ROOT
@@ -15,11 +15,11 @@ class Remover(Work):
     """Deletes devices and namespaces, and skips any that are missing or have lost their ownership mark."""
 
     def run(self, changes: Sequence[Change]) -> None:
-        tap_plugging.give_back(self, [change for change in changes if change.kind is Kind.TAP])
+        tap_plugging.restore_taps(self, [change for change in changes if change.kind is Kind.TAP])
         underlays.clear_underlays(self, [change for change in changes if change.kind is Kind.UNDERLAY])
         changes = [change for change in changes if change.kind not in (Kind.TAP, Kind.UNDERLAY)]
         self._dropping = {str(change.key) for change in changes if change.kind is Kind.NAMESPACE}
-        to_delete: dict[LinkPlace, Change | None] = dict.fromkeys(self.unfinished())
+        to_delete: dict[LocatedLink, Change | None] = dict.fromkeys(self.unfinished())
         ends = ends_by_owner(self.host.contents)
         for change in changes:
             if change.kind is Kind.LINUX_BRIDGE:
@@ -28,28 +28,28 @@ class Remover(Work):
                 to_delete.update(dict.fromkeys(self._links(ends.get(str(change.key), [])), change))
             elif change.kind is Kind.TUN:
                 to_delete.update(dict.fromkeys(self._tun(change), change))
-        self.delete(host_addresses.rescued(self, to_delete))
+        self.delete(host_addresses.restore_host_addresses(self, to_delete))
         self.done(sum(change.kind is not Kind.NAMESPACE for change in changes))
         for change in changes:
             if change.kind is Kind.NAMESPACE:
                 self._drop(change)
         self.done(sum(change.kind is Kind.NAMESPACE for change in changes))
 
-    def _bridge(self, change: Change) -> Iterator[LinkPlace]:
+    def _bridge(self, change: Change) -> Iterator[LocatedLink]:
         link = self.host.link(ROOT, str(change.key))
         if link is not None and link.kind == "bridge" and link.owner == change.owner:
-            yield LinkPlace(ROOT, link)
+            yield LocatedLink(ROOT, link)
 
-    def _tun(self, change: Change) -> Iterator[LinkPlace]:
+    def _tun(self, change: Change) -> Iterator[LocatedLink]:
         """Yield the TUN device that the change deletes.
 
         Deleting the device's namespace is not enough, because a process may keep the namespace alive.
         """
         link = self.host.link(str(change.key), change.observed.name)
         if link is not None and link.tun is not None and link.marked == change.owner:
-            yield LinkPlace(str(change.key), link)
+            yield LocatedLink(str(change.key), link)
 
-    def _links(self, ends: Sequence[LinkPlace]) -> Sequence[LinkPlace]:
+    def _links(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
         """Return the interfaces that must be deleted to remove a veth pair.
 
         For an intact pair, one interface is enough. Interfaces in a namespace that is also being deleted are
@@ -71,7 +71,7 @@ class Remover(Work):
         # namespace alive.
         self.host.dropped.add(name)
         try:
-            kernel.drop_namespace(name)
+            kernel.delete_namespace(name)
         except FileNotFoundError:
             return
         except OSError as error:

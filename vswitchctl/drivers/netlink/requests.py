@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from vswitchctl.drivers.netlink import message
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
-from vswitchctl.drivers.netlink.reader import LinkPlace
+from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.model.state.changes import Change, Failure
 
-GROUPS = range(0x76000100, 0x7F000000)
+DELETION_GROUPS = range(0x76000100, 0x7F000000)
 """Before a bulk deletion, the devices are moved into a device group (IFLA_GROUP) from this range.
 
 The range is far from the small group numbers that operators use.
@@ -76,14 +76,14 @@ class Work:
             if error is not None and error.errno not in tolerated:
                 self.fail(change, say(change, error) if say else refused(change, error, part))
 
-    def unfinished(self) -> Iterator[LinkPlace]:
+    def unfinished(self) -> Iterator[LocatedLink]:
         """Yield the devices that have no ownership mark because the daemon crashed after creating them."""
         for namespace, contents in self.host.contents.items():
             for link in contents.links.values():
                 if link.unfinished:
-                    yield LinkPlace(namespace, link)
+                    yield LocatedLink(namespace, link)
 
-    def delete(self, doomed: Mapping[LinkPlace, Change | None]) -> None:
+    def delete(self, doomed: Mapping[LocatedLink, Change | None]) -> None:
         """Delete the given devices with one bulk request per namespace.
 
         The kernel then waits for one RCU grace period (31 ms) per namespace instead of per device.
@@ -111,7 +111,7 @@ class Work:
     def _free_group(self, namespace: str) -> int:
         contents = self.host.contents.get(namespace)
         used = {link.group for link in contents.links.values()} if contents is not None else set()
-        while (group := secrets.choice(GROUPS)) in used:
+        while (group := secrets.choice(DELETION_GROUPS)) in used:
             continue
         return group
 

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from vswitchctl.drivers.netlink import message
-from vswitchctl.drivers.netlink.bridge_guard import PLUGGED, guard, unguard
+from vswitchctl.drivers.netlink.bridge_guard import PLUGGED, create_guard_table, unguard
 from vswitchctl.drivers.netlink.bridge_port import port_settings
 from vswitchctl.drivers.netlink.needed_filters import is_kernel_port
 from vswitchctl.drivers.netlink.parse import TAP, Link
@@ -24,7 +24,7 @@ from vswitchctl.model.state.resources import ROOT, TapSpec
 
 LOG = logging.getLogger(__name__)
 
-GONE = (errno.ENODEV,)
+DEVICE_GONE_ERRNOS = (errno.ENODEV,)
 """These errors mean that a TAP device no longer exists, because its VM has stopped.
 
 The errors are ignored, and a netlink event reports the deletion.
@@ -35,7 +35,7 @@ def alias(spec: TapSpec) -> str:
     return f"{spec.owner.alias} {spec.former}".rstrip()
 
 
-def take(work: Work, changes: Sequence[Change]) -> None:
+def plug_taps(work: Work, changes: Sequence[Change]) -> None:
     """Set the ownership mark of each TAP device, remove it from its Linux bridge, and bring it up.
 
     If the change names another Linux bridge, the device is attached to that bridge. A device that no longer
@@ -43,17 +43,21 @@ def take(work: Work, changes: Sequence[Change]) -> None:
     """
     batch = Batch()
     if any(not change.desired.master for change in changes):
-        _keep_apart()
-    _protect(work, changes)
+        _isolate_from_bridges()
+    _add_tap_filters(work, changes)
     for change in changes:
         name, spec = str(change.key), change.desired
-        link = _tap(work, name)
+        link = _find_tap(work, name)
         if link is None:
             continue
         if not link.alias or link.tap_mark is not None:
             group = 0 if spec.master else PLUGGED
-            batch.add(change, message.set_link(name, alias=alias(spec), group=group), GONE)
-            batch.add(change, message.set_link(name, master=_master(work, change, link), up=True), GONE)
+            batch.add(change, message.set_link(name, alias=alias(spec), group=group), DEVICE_GONE_ERRNOS)
+            batch.add(
+                change,
+                message.set_link(name, master=_desired_master_index(work, change, link), up=True),
+                DEVICE_GONE_ERRNOS,
+            )
         else:
             work.fail(
                 change,
@@ -66,7 +70,7 @@ def take(work: Work, changes: Sequence[Change]) -> None:
     work.done(len(changes))
 
 
-def give_back(work: Work, changes: Sequence[Change]) -> None:
+def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     """Move each TAP device back into its original Linux bridge, if the bridge still exists.
 
     The ownership mark is cleared only after the move has succeeded, so a failed move is retried. The kernel
@@ -76,24 +80,24 @@ def give_back(work: Work, changes: Sequence[Change]) -> None:
     batch, marked = Batch(), list[Change]()
     for change in changes:
         name = str(change.key)
-        link = _tap(work, name)
+        link = _find_tap(work, name)
         mark = link.tap_mark if link is not None else None
         if mark is None or mark[0] != change.owner:
             continue
-        batch.add(change, message.set_link(name, group=0), GONE)
+        batch.add(change, message.set_link(name, group=0), DEVICE_GONE_ERRNOS)
         former, _, settings = mark[1].partition(" ")
         bridge = work.host.link(ROOT, former) if former else None
         if link is not None and bridge is not None and bridge.kind == "bridge":
-            batch.add(change, message.set_link(name, master=bridge.index), GONE)
+            batch.add(change, message.set_link(name, master=bridge.index), DEVICE_GONE_ERRNOS)
             for request, part in port_settings(link.index, settings):
-                batch.add(change, request, GONE, part)
+                batch.add(change, request, DEVICE_GONE_ERRNOS, part)
         elif change.observed.master:
-            batch.add(change, message.set_link(name, master=0), GONE)
+            batch.add(change, message.set_link(name, master=0), DEVICE_GONE_ERRNOS)
         marked.append(change)
     work.send(ROOT, batch)
     unmarked = Batch()
     for change in work.good(marked):
-        unmarked.add(change, message.set_link(str(change.key), alias=""), GONE)
+        unmarked.add(change, message.set_link(str(change.key), alias=""), DEVICE_GONE_ERRNOS)
     work.send(ROOT, unmarked)
     returned = {change.key for change in changes}
     remaining = (link for name, link in work.host.contents[ROOT].links.items() if name not in returned)
@@ -103,7 +107,7 @@ def give_back(work: Work, changes: Sequence[Change]) -> None:
     work.done(len(changes))
 
 
-def _protect(work: Work, changes: Sequence[Change]) -> None:
+def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
     """Add the ingress filter to each TAP device before the device leaves a Linux bridge or comes up.
 
     A device that is already up and in no bridge gets its filter later in the reconcile pass. By then, the
@@ -111,7 +115,7 @@ def _protect(work: Work, changes: Sequence[Change]) -> None:
     """
     root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
     for change in changes:
-        link = _tap(work, str(change.key))
+        link = _find_tap(work, str(change.key))
         if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
             continue
         if change.desired.master in root.links and root.links[change.desired.master].owner is None:
@@ -124,9 +128,9 @@ def _protect(work: Work, changes: Sequence[Change]) -> None:
     work.filters.prepare(filters)
 
 
-def _keep_apart() -> None:
+def _isolate_from_bridges() -> None:
     try:
-        guard()
+        create_guard_table()
     except OSError as error:
         LOG.warning(
             (
@@ -137,7 +141,7 @@ def _keep_apart() -> None:
         )
 
 
-def _master(work: Work, change: Change, link: Link) -> int | None:
+def _desired_master_index(work: Work, change: Change, link: Link) -> int | None:
     """Return the ifindex of the Linux bridge that a TAP device must join.
 
     Return 0 to detach the device from its master, or None to leave the master unchanged.
@@ -158,6 +162,6 @@ def _master(work: Work, change: Change, link: Link) -> int | None:
         return None
 
 
-def _tap(work: Work, name: str) -> Link | None:
+def _find_tap(work: Work, name: str) -> Link | None:
     link = work.host.link(ROOT, name)
     return link if link is not None and link.kind == TAP else None

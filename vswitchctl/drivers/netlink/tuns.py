@@ -18,7 +18,7 @@ from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import TunSpec
 
 
-def replaced(observed: TunSpec, wanted: TunSpec) -> bool:
+def must_recreate(observed: TunSpec, wanted: TunSpec) -> bool:
     """Return whether a TUN device must be deleted and created again.
 
     This is necessary if the name changes or the owning user is removed. The kernel cannot remove the user of
@@ -27,7 +27,7 @@ def replaced(observed: TunSpec, wanted: TunSpec) -> bool:
     return observed.name != wanted.name or (observed.user is not None and wanted.user is None)
 
 
-def make(work: Work, changes: Sequence[Change]) -> None:
+def configure_tuns(work: Work, changes: Sequence[Change]) -> None:
     """Create or update the TUN device of each namespace in `changes`."""
     for change in changes:
         namespace, spec = str(change.key), change.desired
@@ -41,30 +41,34 @@ def make(work: Work, changes: Sequence[Change]) -> None:
             )
             continue
         try:
-            run_in_namespace(namespace, partial(_make, spec, change.observed))
+            run_in_namespace(namespace, partial(_ensure_tun, spec, change.observed))
             index = work.host.channels[namespace].index(spec.name)
         except OSError as error:
             work.fail(change, refused(change, error))
             continue
-        work.send(namespace, _settings(change, spec, index))
+        work.send(namespace, _settings_batch(change, spec, index))
     work.done(len(changes))
 
 
-def _make(spec: TunSpec, observed: TunSpec | None) -> None:
+def _ensure_tun(spec: TunSpec, observed: TunSpec | None) -> None:
     """Create the TUN device or correct its owning user, and turn on IP forwarding.
 
     A device that is already correct is not opened, because another program may have it open.
     """
-    if observed is None or replaced(observed, spec) or (observed.user, observed.kept) != (spec.user, True):
-        kernel.make_tun(spec.name, spec.user)
-    kernel.forward()
+    if (
+        observed is None
+        or must_recreate(observed, spec)
+        or (observed.user, observed.kept) != (spec.user, True)
+    ):
+        kernel.create_tun(spec.name, spec.user)
+    kernel.enable_forwarding()
 
 
-def _settings(change: Change, spec: TunSpec, index: int) -> Batch:
+def _settings_batch(change: Change, spec: TunSpec, index: int) -> Batch:
     batch = Batch()
     batch.add(change, message.set_link(spec.name, alias=spec.owner.alias, up=True, mtu=spec.mtu))
     addresses = frozenset[str]()
-    if change.observed is not None and not replaced(change.observed, spec):
+    if change.observed is not None and not must_recreate(change.observed, spec):
         addresses = change.observed.addresses
     set_addresses(change, index, spec.addresses, addresses, batch)
     return batch

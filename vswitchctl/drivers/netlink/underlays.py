@@ -30,7 +30,7 @@ from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import ROOT, RouteSpec, UnderlaySpec
 from vswitchctl.time_scale import scaled
 
-LOCAL_ROUTE_SECONDS = scaled(1.0)
+LOCAL_ROUTE_TIMEOUT = scaled(1.0)
 """The driver waits this many seconds for the kernel to add the local route of a new address.
 
 For IPv6, the kernel adds the route from a work queue after it has replied, even without duplicate address
@@ -67,7 +67,7 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
         index, previous_addresses = bridges[change.key]
         for address in change.desired.addresses:
             _delete_local_route(
-                work, change, index, address, 0 if address in previous_addresses else LOCAL_ROUTE_SECONDS
+                work, change, index, address, 0 if address in previous_addresses else LOCAL_ROUTE_TIMEOUT
             )
     work.done(len(changes))
 

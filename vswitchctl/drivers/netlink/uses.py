@@ -31,10 +31,10 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
 
-ANYWHERE: Final = ("240.0.0.1", "3fff::1")
+DEFAULT_ROUTE_PROBES: Final = ("240.0.0.1", "3fff::1")
 """Only a default route matches these reserved addresses (class E in RFC 1112 section 4, and RFC 9637)."""
 
-ON_TOP: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
+UPPER_DEVICE_KINDS: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
 """Devices of these kinds are stacked on a parent device, and report the parent's index as IFLA_LINK."""
 
 _VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
@@ -51,15 +51,19 @@ def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse
         if link.kind == "vlan" and link.peer in indexes.values():
             vlans[link.index] = decode_reply(ifinfmsg, body).get(_VLAN_ID)
     addresses = [parse_address(body) for body in channel.dump(rtnl.RTM_GETADDR)]
-    default_devices = {index for address in ANYWHERE for index in _output_devices(channel, address)}
+    default_devices = {
+        index for address in DEFAULT_ROUTE_PROBES for index in _output_devices(channel, address)
+    }
     uses = {}
     for index, name in sorted((index, name) for name, index in indexes.items() if index in links):
         link = links[index]
         master = links.get(link.master)
-        uppers = [upper for upper in links.values() if upper.peer == index and upper.kind in ON_TOP]
+        uppers = [
+            upper for upper in links.values() if upper.peer == index and upper.kind in UPPER_DEVICE_KINDS
+        ]
         uses[name] = DeviceUse(
             name="" if name == link.name else link.name,
-            addresses=_global(addresses, index),
+            addresses=_global_addresses(addresses, index),
             default_route=index in default_devices,
             master="" if master is None else master.name,
             master_kind="" if master is None else master.kind,
@@ -83,7 +87,7 @@ def _find_index(channel: Channel, name: str) -> int:
         raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}") from error
 
 
-def _global(addresses: Iterable[Address], index: int) -> tuple[str, ...]:
+def _global_addresses(addresses: Iterable[Address], index: int) -> tuple[str, ...]:
     return tuple(
         address.text for address in addresses if address.index == index and address.scope == RT_SCOPE_UNIVERSE
     )

@@ -22,8 +22,8 @@ from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.needed_filters import is_host_port, is_kernel_port
 from vswitchctl.drivers.netlink.new_namespaces import NewNamespaces
 from vswitchctl.drivers.netlink.parse import parse_link, parse_nsid, parse_route
-from vswitchctl.drivers.netlink.placement import Placement, place, taken
-from vswitchctl.drivers.netlink.reader import LinkPlace
+from vswitchctl.drivers.netlink.placement import Placement, describe_creation_error, plan_placement
+from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
 from vswitchctl.drivers.syscalls import setns
@@ -38,10 +38,10 @@ from vswitchctl.model.state.resources import (
     VethSpec,
 )
 
-ALIAS_MOST = 255
+MAX_ALIAS_BYTES = 255
 """An interface alias has at most this many bytes (IFALIASZ in linux/if.h, minus the final NUL)."""
 
-NO_IPV6 = frozenset({errno.EAFNOSUPPORT, errno.EOPNOTSUPP})
+NO_IPV6_ERRNOS = frozenset({errno.EAFNOSUPPORT, errno.EOPNOTSUPP})
 """A kernel without IPv6 reports these harmless errors when link-local addresses are turned off."""
 
 
@@ -51,26 +51,26 @@ class Writer(Work):
     def run(self, changes: Sequence[Change]) -> None:
         by_kind: dict[Kind, list[Change]] = defaultdict(list)
         for change in changes:
-            if len(change.owner.alias.encode()) > ALIAS_MOST:
-                self.fail(change, _too_long(change))
+            if len(change.owner.alias.encode()) > MAX_ALIAS_BYTES:
+                self.fail(change, _describe_long_alias(change))
                 self.done(1)
             else:
                 by_kind[change.kind].append(change)
         # Skip the other steps if only TAP devices change, because a starting VM is waiting for its network.
         if by_kind.keys() <= {Kind.TAP}:
-            tap_plugging.take(self, by_kind[Kind.TAP])
+            tap_plugging.plug_taps(self, by_kind[Kind.TAP])
             return
         self._wanted_routes: dict[str, tuple[Change, frozenset[RouteSpec]]] = {}
         self._namespaces(by_kind[Kind.NAMESPACE])
         self._placement = self._place(by_kind[Kind.LINUX_BRIDGE], by_kind[Kind.VETH])
-        self.delete(host_addresses.rescued(self, self._placement.doomed))
+        self.delete(host_addresses.restore_host_addresses(self, self._placement.doomed))
         self._linux_bridges(by_kind[Kind.LINUX_BRIDGE])
         self._veths(by_kind[Kind.VETH])
-        tap_plugging.take(self, by_kind[Kind.TAP])
+        tap_plugging.plug_taps(self, by_kind[Kind.TAP])
         self._replace_tuns(by_kind[Kind.TUN])
-        tuns.make(self, by_kind[Kind.TUN])
+        tuns.configure_tuns(self, by_kind[Kind.TUN])
         underlays.set_underlays(self, by_kind[Kind.UNDERLAY])
-        host_addresses.take_over(self, by_kind[Kind.HOST_PORT])
+        host_addresses.move_to_host_ports(self, by_kind[Kind.HOST_PORT])
         self._set_routes()
         self.done(len(by_kind[Kind.NAMESPACE]))
 
@@ -79,10 +79,10 @@ class Writer(Work):
         for change in changes:
             name = str(change.key)
             if self.host.is_foreign(name):
-                self.fail(change, _namespace_taken(name))
+                self.fail(change, _describe_namespace_conflict(name))
             elif name in self.host.channels:
                 batch = Batch()
-                batch.add(change, _loopback(change.desired))
+                batch.add(change, _loopback_request(change.desired))
                 self.send(name, batch)
             else:
                 new.append(change)
@@ -103,7 +103,7 @@ class Writer(Work):
                 try:
                     self.host.channels[name] = self._adopt(new.take(), name, change.desired)
                 except FileExistsError:
-                    self.fail(change, _namespace_taken(name))
+                    self.fail(change, _describe_namespace_conflict(name))
                 except OSError as error:
                     self.fail(change, refused(change, error))
 
@@ -117,7 +117,7 @@ class Writer(Work):
             opened.callback(os.close, descriptor)
             setns(descriptor)
             channel = unfinished.enter_context(closing(Channel(0)))
-            (error,) = channel.run([_loopback(spec)])
+            (error,) = channel.run([_loopback_request(spec)])
             if error is not None:
                 raise error
             channel.nsid = self._number(descriptor)
@@ -135,7 +135,7 @@ class Writer(Work):
         return parse_nsid(root.ask(message.get_nsid(descriptor)))
 
     def _place(self, bridges: Sequence[Change], veths: Sequence[Change]) -> Placement:
-        placement = place(self.host, bridges, veths)
+        placement = plan_placement(self.host, bridges, veths)
         reused = {end for pair in placement.pairs.values() for end in pair}
         for unmarked in self.unfinished():
             # A crash may have left one interface of a veth pair without its ownership mark. Keep that
@@ -151,15 +151,15 @@ class Writer(Work):
         for change in self.good(changes):
             if id(change) not in self._placement.bridges:
                 creations.add(change, message.new_bridge(str(change.key), change.desired.mtu))
-        self.send(ROOT, creations, taken)
+        self.send(ROOT, creations, describe_creation_error)
         self._protect({str(change.key): HostFilter.ALL for change in self.good(changes)})
         for change in self.good(changes):
             spec: LinuxBridgeSpec = change.desired
             name = str(change.key)
-            batch.add(change, message.no_link_local(name), NO_IPV6)
-            batch.add(change, message.plain_bridge(name))
+            batch.add(change, message.disable_link_local(name), NO_IPV6_ERRNOS)
+            batch.add(change, message.disable_stp_and_snooping(name))
             if not spec.learning:
-                batch.add(change, message.no_learning(name))
+                batch.add(change, message.disable_learning(name))
             batch.add(change, message.set_link(name, alias=spec.owner.alias, mtu=spec.mtu, up=True, group=0))
         self.send(ROOT, batch)
         self._bridges_there(changes)
@@ -255,7 +255,7 @@ class Writer(Work):
                 batches[first.namespace].add(change, request)
                 self.touched.add(second.namespace)
             for namespace, batch in batches.items():
-                self.send(namespace, batch, taken)
+                self.send(namespace, batch, describe_creation_error)
         finally:
             for descriptor in descriptors.values():
                 os.close(descriptor)
@@ -276,7 +276,7 @@ class Writer(Work):
             )
             return
         if not end.namespace and not end.addresses:
-            batch.add(change, message.no_link_local(end.name), NO_IPV6)
+            batch.add(change, message.disable_link_local(end.name), NO_IPV6_ERRNOS)
         attributes = message.set_link(
             end.name,
             alias=change.desired.owner.alias,
@@ -312,12 +312,12 @@ class Writer(Work):
 
     def _replace_tuns(self, changes: Sequence[Change]) -> None:
         """Delete the TUN devices that must be recreated."""
-        to_delete: dict[LinkPlace, Change | None] = {}
+        to_delete: dict[LocatedLink, Change | None] = {}
         for change in changes:
-            if change.observed is not None and tuns.replaced(change.observed, change.desired):
+            if change.observed is not None and tuns.must_recreate(change.observed, change.desired):
                 link = self.host.link(str(change.key), change.observed.name)
                 if link is not None and link.marked == change.observed.owner:
-                    to_delete[LinkPlace(str(change.key), link)] = change
+                    to_delete[LocatedLink(str(change.key), link)] = change
         self.delete(to_delete)
 
     def _set_routes(self) -> None:
@@ -334,24 +334,27 @@ class Writer(Work):
                 self._routes_now(namespace) if wanted or namespace in self.host.contents else frozenset()
             )
             batch = Batch()
-            for spec in sorted(current_routes - wanted, key=_after_gateway, reverse=True):
-                batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _route(spec))
+            for spec in sorted(current_routes - wanted, key=_route_order, reverse=True):
+                batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _describe_route(spec))
             # A gateway outside the subnet needs an on-link route. An operator may already have added the
             # routes manually, so existing routes are replaced in that case.
             has_on_link_route = any(not spec.via for spec in wanted)
             devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
-            for spec in sorted(wanted - current_routes, key=_after_gateway):
+            for spec in sorted(wanted - current_routes, key=_route_order):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements. Such
                     # a route may have the same metric as the new route, which would cause EEXIST.
                     for _ in self._devices(namespace):
                         batch.add(
-                            change, message.delete_advertised_default_route(), {errno.ESRCH}, _route(spec)
+                            change,
+                            message.delete_advertised_default_route(),
+                            {errno.ESRCH},
+                            _describe_route(spec),
                         )
                 request = message.route(
                     spec, add=True, device=devices.get(spec.device, 0), replace=has_on_link_route
                 )
-                batch.add(change, request, part=_route(spec))
+                batch.add(change, request, part=_describe_route(spec))
             self.send(namespace, batch)
 
     def _keep_routes(self, namespace: str, before: Contents) -> None:
@@ -375,7 +378,7 @@ def _ends(change: Change) -> tuple[VethEnd, VethEnd]:
     return spec.a, spec.b
 
 
-def _loopback(spec: NamespaceSpec) -> bytes:
+def _loopback_request(spec: NamespaceSpec) -> bytes:
     return message.set_link("", index=message.LO_INDEX, alias=spec.owner.alias, up=True)
 
 
@@ -391,26 +394,27 @@ def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | No
     return opened[end.namespace]
 
 
-def _namespace_taken(name: str) -> str:
+def _describe_namespace_conflict(name: str) -> str:
     return (
         f"namespace '{name}' already exists and is not managed by vswitchctl; rename the node or delete the "
         "namespace"
     )
 
 
-def _after_gateway(spec: RouteSpec) -> tuple[bool, str]:
+def _route_order(spec: RouteSpec) -> tuple[bool, str]:
     """Return a sort key that puts on-link routes before routes that use a gateway."""
     return bool(spec.via), str(spec)
 
 
-def _route(spec: RouteSpec) -> str:
+def _describe_route(spec: RouteSpec) -> str:
     return f"route {spec.to} {f'via {spec.via}' if spec.via else f'dev {spec.device}'}"
 
 
-def _too_long(change: Change) -> str:
+def _describe_long_alias(change: Change) -> str:
     alias = change.owner.alias
     return (
         f"cannot mark {change.kind} '{change.name}' as managed by vswitchctl: the device alias would be "
-        f"{len(alias.encode())} bytes long, and the limit is {ALIAS_MOST} bytes; shorten the names of the "
+        f"{len(alias.encode())} bytes long, and the limit is {MAX_ALIAS_BYTES} "
+        "bytes; shorten the names of the "
         "topology and of its nodes"
     )

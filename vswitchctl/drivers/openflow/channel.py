@@ -100,7 +100,7 @@ class Channel:
         self.bridge = bridge
         self._on_ports = on_ports
         self._limits = limits
-        self._taken = 0
+        self._received_bytes = 0
         self._send = send
         self._on_drift = on_drift
         self._on_packet = on_packet
@@ -140,10 +140,10 @@ class Channel:
         xids = range(self._next_xid, self._next_xid + count)
         self._next_xid += count
         self._replies = Queue()
-        self._taken = 0
+        self._received_bytes = 0
         self._awaited = xids
         if self._over:
-            raise self._lost()
+            raise self._session_lost_error()
         return xids
 
     def send(self, buffers: Iterable[bytes | bytearray]) -> None:
@@ -153,7 +153,7 @@ class Channel:
         """
         for buffer in buffers:
             if not self._send(buffer):
-                raise self._lost()
+                raise self._session_lost_error()
 
     def replies(self, last: int, timeout: float) -> Iterator[Reply]:
         """Yield replies until the request with the xid `last` has received its final reply.
@@ -173,16 +173,16 @@ class Channel:
                     "check whether ovs-vswitchd is busy or stopped",
                 ) from None
             if reply is None:
-                raise self._lost()
+                raise self._session_lost_error()
             yield reply
-            if reply.xid == last and not _more(reply):
+            if reply.xid == last and not _has_more_parts(reply):
                 return
 
     def rest(self, seconds: float) -> None:
         """Pause between two requests. Raises Unreachable immediately if the session is lost meanwhile."""
         with contextlib.suppress(Empty):
             if seconds > 0 and self._replies.get(timeout=seconds) is None:
-                raise self._lost()
+                raise self._session_lost_error()
 
     def lost(self) -> None:
         """Mark the session as lost, so that a waiting request raises Unreachable."""
@@ -191,8 +191,8 @@ class Channel:
 
     def message(self, kind: int, xid: int, data: bytes) -> bool:
         """Handle a message from the switch. Return False if os-ken should handle the message instead."""
-        if kind == MessageType.MULTIPART_REPLY and _multipart(data)[0] == ofp.OFPMP_FLOW_MONITOR:
-            if drifted(data[HEADER.size + _MULTIPART.size :]):
+        if kind == MessageType.MULTIPART_REPLY and _parse_multipart_header(data)[0] == ofp.OFPMP_FLOW_MONITOR:
+            if reports_drift(data[HEADER.size + _MULTIPART.size :]):
                 self._on_drift(self.bridge)
             return True
         if kind == MessageType.ERROR and xid == self._monitor_xid:
@@ -206,13 +206,13 @@ class Channel:
             )
             return True
         if kind in (MessageType.PORT_STATUS, MessageType.REQUESTFORWARD) or is_packet_in(kind, data):
-            self._unasked(kind, data)
+            self._dispatch_async(kind, data)
             return True
-        if kind == MessageType.ERROR and self._unawaited(xid):
+        if kind == MessageType.ERROR and self._handle_unawaited_error(xid):
             return True
         if xid in self._awaited:
-            self._taken += len(data)
-            if 0 < self._limits.octets < self._taken:
+            self._received_bytes += len(data)
+            if 0 < self._limits.octets < self._received_bytes:
                 self._awaited = range(0)
                 self._replies.put(None)
             else:
@@ -221,7 +221,7 @@ class Channel:
         # Discard a late reply to a request for which the caller no longer waits.
         return kind in _REPLIES and 0 < xid < self._next_xid
 
-    def _unasked(self, kind: int, data: bytes) -> None:
+    def _dispatch_async(self, kind: int, data: bytes) -> None:
         """Dispatch an asynchronous message: a meter change, port status or packet-in."""
         if kind == MessageType.REQUESTFORWARD:
             self._on_drift(self.bridge)
@@ -235,7 +235,7 @@ class Channel:
             if port is not None:
                 self._on_port(self.bridge, *port)
 
-    def _unawaited(self, xid: int) -> bool:
+    def _handle_unawaited_error(self, xid: int) -> bool:
         """Handle an error for a packet-out or for the controller meter, for which no caller waits.
 
         Return whether `xid` belongs to such a request.
@@ -257,14 +257,14 @@ class Channel:
             )
         return xid in (PACKET_OUT_XID, *self._limit_xids)
 
-    def _lost(self) -> Unreachable:
+    def _session_lost_error(self) -> Unreachable:
         return Unreachable(
             f"the OpenFlow session with bridge '{self.bridge}' was lost",
             "wait until the daemon has reconnected automatically",
         )
 
 
-def _multipart(data: bytes) -> tuple[int, int]:
+def _parse_multipart_header(data: bytes) -> tuple[int, int]:
     """Return the type and the flags of a multipart reply, or (-1, 0) if the reply is truncated."""
     if len(data) < HEADER.size + _MULTIPART.size:
         return -1, 0
@@ -272,14 +272,14 @@ def _multipart(data: bytes) -> tuple[int, int]:
     return kind, flags
 
 
-def _more(reply: Reply) -> bool:
+def _has_more_parts(reply: Reply) -> bool:
     """Return whether more parts of a multipart reply will follow."""
     return reply.kind == MessageType.MULTIPART_REPLY and bool(
-        _multipart(reply.data)[1] & ofp.OFPMPF_REPLY_MORE
+        _parse_multipart_header(reply.data)[1] & ofp.OFPMPF_REPLY_MORE
     )
 
 
-def drifted(updates: bytes) -> bool:
+def reports_drift(updates: bytes) -> bool:
     """Return whether flow monitor updates show that another program has changed flows.
 
     Changes in the tables of learned flows are ignored. A malformed update counts as a change, so that the

@@ -7,7 +7,7 @@ from struct import pack
 
 from vswitchctl.drivers.openflow.wire import nicira_message
 from vswitchctl.errors import InternalError
-from vswitchctl.model.state.conntrack import NUMBERS, Connection, Ends
+from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS, Connection, Ends
 
 _CT_FLUSH = 32
 """The subtype of NXT_CT_FLUSH among the extension messages of Open vSwitch."""
@@ -28,19 +28,19 @@ def flush_connection(xid: int, connection: Connection) -> bytes:
         raise InternalError(
             f"cannot delete a single connection of protocol {connection.protocol} from the connection table"
         )
-    properties = _original(connection.original) + _property(_ZONE, _short(connection.zone))
-    return nicira_message(xid, _CT_FLUSH, pack(">B7x", NUMBERS[connection.protocol]) + properties)
+    properties = _encode_original_tuple(connection.original) + _property(_ZONE, _encode_u16(connection.zone))
+    return nicira_message(xid, _CT_FLUSH, pack(">B7x", IP_PROTOCOL_NUMBERS[connection.protocol]) + properties)
 
 
-def _original(ends: Ends) -> bytes:
-    inner = _property(_SRC, _mapped(ends.source)) + _property(_DST, _mapped(ends.destination))
+def _encode_original_tuple(ends: Ends) -> bytes:
+    inner = _property(_SRC, _encode_address(ends.source)) + _property(_DST, _encode_address(ends.destination))
     if ends.icmp is None:
-        inner += _property(_SRC_PORT, _short(ends.source_port))
-        inner += _property(_DST_PORT, _short(ends.destination_port))
+        inner += _property(_SRC_PORT, _encode_u16(ends.source_port))
+        inner += _property(_DST_PORT, _encode_u16(ends.destination_port))
     else:
         identifier, kind, code = ends.icmp
-        inner += _property(_ICMP_ID, _short(identifier))
-        inner += _property(_ICMP_TYPE, _octet(kind)) + _property(_ICMP_CODE, _octet(code))
+        inner += _property(_ICMP_ID, _encode_u16(identifier))
+        inner += _property(_ICMP_TYPE, _encode_u8(kind)) + _property(_ICMP_CODE, _encode_u8(code))
     return _property(_ORIGINAL, bytes(4) + inner)
 
 
@@ -53,7 +53,7 @@ def _property(kind: int, value: bytes) -> bytes:
     return pack(">HH", kind, length) + value + bytes(-length % 8)
 
 
-def _short(value: int) -> bytes:
+def _encode_u16(value: int) -> bytes:
     """Encode a 16-bit property value, padded to 32 bits.
 
     Open vSwitch counts this padding in the property's length (ofpprop_put_be16 in lib/ofp-prop.c).
@@ -61,10 +61,10 @@ def _short(value: int) -> bytes:
     return pack(">H2x", value)
 
 
-def _octet(value: int) -> bytes:
+def _encode_u8(value: int) -> bytes:
     return pack(">B3x", value)
 
 
-def _mapped(text: str) -> bytes:
+def _encode_address(text: str) -> bytes:
     """Encode an IP address in 16 bytes, with the IPv4-mapped form for IPv4 (RFC 4291 section 2.5.5.2)."""
     return inet_pton(AF_INET6, text if ":" in text else f"::ffff:{text}")

@@ -13,7 +13,7 @@ from os_ken.ofproto import ofproto_v1_4 as ofp
 from os_ken.ofproto import ofproto_v1_4_parser as parser
 
 from vswitchctl.drivers.openflow.channel import Channel
-from vswitchctl.drivers.openflow.meters import ask
+from vswitchctl.drivers.openflow.meters import request_multipart
 from vswitchctl.drivers.openflow.observed import MalformedReplyError, record_heads, records
 from vswitchctl.drivers.openflow.wire import meter_stats_request, queue_stats_request
 from vswitchctl.errors import Unreachable
@@ -81,18 +81,18 @@ def parse_queue_counts(bodies: Iterable[bytes]) -> dict[tuple[int, int], QueueCo
 def read_meter_counts(channel: Channel, timeout: float) -> dict[int, MeterCount]:
     """Read the counters of a bridge's meters, keyed by meter ID. Raises Unreachable or ApplyError."""
     try:
-        return parse_meter_counts(ask(channel, meter_stats_request, timeout))
+        return parse_meter_counts(request_multipart(channel, meter_stats_request, timeout))
     except MalformedReplyError as error:
-        raise _unreadable(channel, "meters", error) from error
+        raise _parse_error(channel, "meters", error) from error
 
 
 def read_queue_counts(channel: Channel, timeout: float) -> dict[tuple[int, int], QueueCount]:
     """Read the counters of a bridge's queues, keyed by port and queue. Raises Unreachable or ApplyError."""
     try:
-        return parse_queue_counts(ask(channel, queue_stats_request, timeout, "queues"))
+        return parse_queue_counts(request_multipart(channel, queue_stats_request, timeout, "queues"))
     except MalformedReplyError as error:
-        raise _unreadable(channel, "queues", error) from error
+        raise _parse_error(channel, "queues", error) from error
 
 
-def _unreadable(channel: Channel, what: str, error: MalformedReplyError) -> Unreachable:
+def _parse_error(channel: Channel, what: str, error: MalformedReplyError) -> Unreachable:
     return Unreachable(f"cannot parse the {what} that bridge '{channel.bridge}' sent: {error}")

@@ -18,7 +18,7 @@ Counts = dict[int, tuple[int, int]]
 """A mapping from a flow cookie to a packet count and a byte count."""
 
 
-class FormerCounts:
+class DeletedFlowCounts:
     """A thread-safe store for the counters of deleted flows.
 
     `file` preserves the counters across restarts. The file is written only when the stored counters change.

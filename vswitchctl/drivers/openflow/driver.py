@@ -13,16 +13,16 @@ from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT, Channel, Limits
 from vswitchctl.drivers.openflow.conntrack_flush import flush_connection
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount, read_meter_counts, read_queue_counts
-from vswitchctl.drivers.openflow.deleted_flows import FormerCounts
+from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
 from vswitchctl.drivers.openflow.dump_portions import (
     add_table_counts,
     bodies,
-    everything,
+    dump_all_flows,
     flows_of,
-    in_turn,
-    portions_of,
+    request_portions,
+    split_tables,
 )
-from vswitchctl.drivers.openflow.meters import ObservedMeters, ask, program_meters, read_meters
+from vswitchctl.drivers.openflow.meters import ObservedMeters, program_meters, read_meters, request_multipart
 from vswitchctl.drivers.openflow.observed import (
     FlowDump,
     FlowFailure,
@@ -92,27 +92,27 @@ class OpenFlowDriver:
         flows across restarts.
         """
         if isinstance(doors, Path):
-            self._doors: Transports = LocalTransports(lambda: doors)
+            self._transports: Transports = LocalTransports(lambda: doors)
         else:
-            self._doors = LocalTransports(doors) if callable(doors) else doors
+            self._transports = LocalTransports(doors) if callable(doors) else doors
         self._on_change = on_change or (lambda bridge: None)
         self._on_session = on_session or (lambda bridge, connected: None)
         self._on_port = on_port
         self._limits = limits
         self._on_ports = on_ports
-        self._kept: frozenset[str] = frozenset()
+        self._permanent_bridges: frozenset[str] = frozenset()
         self._channels: dict[str, Channel] = {}
         self._wanted: frozenset[str] = frozenset()
         self._changed = threading.Condition()
         self._locks: dict[str, threading.Lock] = {}
         self._sent: dict[str, FlowTable] = {}
-        self._former = FormerCounts(former)
+        self._deleted_counts = DeletedFlowCounts(former)
         self._packets = None if on_packet is None else PacketIns(on_packet, self._send_packet)
-        self._sessions = Sessions(self._doors, self)
+        self._sessions = Sessions(self._transports, self)
 
     def keep(self, bridges: Collection[str]) -> None:
         """Open sessions with the given bridges, and keep these sessions even if `connect` omits them."""
-        self._kept = frozenset(bridges)
+        self._permanent_bridges = frozenset(bridges)
         self.connect(())
 
     def connect(self, bridges: Collection[str]) -> None:
@@ -121,7 +121,7 @@ class OpenFlowDriver:
         Lost sessions reconnect automatically. Sessions with other bridges are closed, unless `keep` has
         listed those bridges.
         """
-        bridges = self._kept.union(bridges)
+        bridges = self._permanent_bridges.union(bridges)
         with self._changed:
             self._wanted = bridges
             self._locks = {name: self._locks.get(name, threading.Lock()) for name in self._wanted}
@@ -147,7 +147,7 @@ class OpenFlowDriver:
         with self._changed:
             self._changed.wait_for(lambda: self._channels.keys() >= set(bridges), timeout)
             missing = set(bridges) - self._channels.keys()
-        return {bridge: self._no_session(bridge) for bridge in missing}
+        return {bridge: self._no_session_error(bridge) for bridge in missing}
 
     def read(self, bridge: str, timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
         """Read all flows of the bridge.
@@ -155,28 +155,28 @@ class OpenFlowDriver:
         A large dump is not an atomic snapshot, but `on_change` reports changes that other programs make
         during the dump. Raises Unreachable if the switch sends nothing for `timeout` seconds.
         """
-        with self._channel(bridge) as channel, self._readable(bridge):
-            return parse_flow_stats(everything(channel, timeout), self._sent.pop(bridge, None))
+        with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
+            return parse_flow_stats(dump_all_flows(channel, timeout), self._sent.pop(bridge, None))
 
     def dump(self, bridge: str) -> FlowDump:
         """Return all flows of the bridge with their counters, including the flows of other programs.
 
         Raises Unreachable if the switch does not reply.
         """
-        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
-            return FlowDump(everything(channel, self._limits.silence))
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            return FlowDump(dump_all_flows(channel, self._limits.silence))
 
     def dump_tables(self, bridge: str, tables: Collection[int]) -> FlowDump:
         """Return the flows in the given tables with their counters. Raises Unreachable."""
-        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
-            return FlowDump(everything(channel, self._limits.silence, tables))
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            return FlowDump(dump_all_flows(channel, self._limits.silence, tables))
 
     def dump_of(self, bridge: str, cookies: Collection[int]) -> FlowDump:
         """Return the flows that have these cookies, with their counters.
 
         `cookies` must not be empty. Raises Unreachable.
         """
-        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
             return FlowDump(flows_of(channel, cookies, self._limits.silence))
 
     def read_of(self, bridge: str, cookies: Collection[int], timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
@@ -186,7 +186,7 @@ class OpenFlowDriver:
         """
         if not cookies:
             return ObservedFlows()
-        with self._channel(bridge) as channel, self._readable(bridge):
+        with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             return parse_flow_stats(flows_of(channel, cookies, timeout), self._sent.pop(bridge, None))
 
     def counts(self, bridge: str, tables: Collection[int]) -> dict[int, tuple[int, int]]:
@@ -194,8 +194,8 @@ class OpenFlowDriver:
 
         The sums include deleted flows whose cookies were passed to `apply` as `counted`. Raises Unreachable.
         """
-        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
-            totals = self._former.of(bridge)
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            totals = self._deleted_counts.of(bridge)
             xids = channel.reserve(len(tables))
             channel.send([b"".join(flow_request(*pair) for pair in zip(xids, tables, strict=True))])
             for body in bodies(channel, xids[-1], self._limits.silence):
@@ -209,16 +209,16 @@ class OpenFlowDriver:
         """
         ports: dict[int, PortCounts] = {}
         flows: dict[int, int] = {}
-        with self._channel(bridge, self._limits.turn) as channel, self._readable(bridge):
-            rules = self._former.of(bridge)
+        with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            rules = self._deleted_counts.of(bridge)
             ports_xid, tables_xid = channel.reserve(2)
             channel.send([port_request(ports_xid) + table_request(tables_xid)])
             for body in bodies(channel, ports_xid, self._limits.silence):
                 ports.update(parse_port_stats(body))
             for body in bodies(channel, tables_xid, self._limits.silence):
                 add_table_counts(flows, body)
-            portions = portions_of(flows, tables)
-            for body in in_turn(channel, portions, self._limits.silence):
+            portions = split_tables(flows, tables)
+            for body in request_portions(channel, portions, self._limits.silence):
                 add_counts(rules, body)
         return BridgeCounts(ports, flows, rules, time.monotonic())
 
@@ -245,19 +245,19 @@ class OpenFlowDriver:
         Raises Unreachable if the session is lost, and ApplyError if the switch reports an error that belongs
         to no single flow.
         """
-        with self._channel(bridge) as channel, self._readable(bridge):
+        with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
             if blank:
                 # The next read returns the same flows, and saves memory by reusing these objects.
                 self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
             deleted_keys = frozenset(remove) - {failure.key for failure in refused}
-            self._former.add(bridge, (flow for flow in counted_flows if flow.key in deleted_keys))
+            self._deleted_counts.add(bridge, (flow for flow in counted_flows if flow.key in deleted_keys))
             return refused
 
     def forget_counts(self, cookies: Iterable[int]) -> None:
         """Drop the saved counters of deleted flows with these cookies."""
-        self._former.forget(cookies)
+        self._deleted_counts.forget(cookies)
 
     def rehearse(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
         """Return the flows that the switch would refuse, with the reasons, without installing any flow.
@@ -269,24 +269,24 @@ class OpenFlowDriver:
 
     def rehearse_apart(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
         """Return the flows that the switch would refuse, using a temporary session without callbacks."""
-        with self._apart(bridge) as driver:
+        with self._temporary_driver(bridge) as driver:
             return driver.rehearse(bridge, flows)
 
     def read_apart(self, bridge: str) -> ObservedFlows:
         """Read all flows of the bridge, using a temporary session without callbacks."""
-        with self._apart(bridge) as driver:
+        with self._temporary_driver(bridge) as driver:
             return driver.read(bridge)
 
     @contextlib.contextmanager
-    def _apart(self, bridge: str) -> Iterator[OpenFlowDriver]:
-        with contextlib.closing(OpenFlowDriver(self._doors, limits=self._limits)) as driver:
+    def _temporary_driver(self, bridge: str) -> Iterator[OpenFlowDriver]:
+        with contextlib.closing(OpenFlowDriver(self._transports, limits=self._limits)) as driver:
             driver.connect([bridge])
             yield driver
 
     def ports(self, bridge: str) -> dict[str, int]:
         """Map the name of each port to its OpenFlow port number. Raises Unreachable or ApplyError."""
-        with self._channel(bridge) as channel, self._readable(bridge):
-            bodies = ask(channel, port_names_request, REPLY_TIMEOUT, "ports")
+        with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
+            bodies = request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports")
             return {name: number for body in bodies for name, number in parse_port_names(body)}
 
     def read_meters(self, bridge: str) -> ObservedMeters:
@@ -437,22 +437,22 @@ class OpenFlowDriver:
             with self._changed:
                 while bridge not in self._channels:
                     if not self._changed.wait(deadline - time.monotonic()):
-                        raise self._no_session(bridge)
+                        raise self._no_session_error(bridge)
                 channel = self._channels[bridge]
             yield channel
         finally:
             lock.release()
 
-    def _no_session(self, bridge: str) -> Unreachable:
+    def _no_session_error(self, bridge: str) -> Unreachable:
         reason = self._sessions.trouble(bridge)
-        message = f"there is no OpenFlow session with bridge '{bridge}' at {self._doors.where(bridge)}"
+        message = f"there is no OpenFlow session with bridge '{bridge}' at {self._transports.where(bridge)}"
         return Unreachable(
             f"{message}: {reason}" if reason else message,
             "check that ovs-vswitchd is running and that the bridge's protocols include OpenFlow14",
         )
 
     @contextlib.contextmanager
-    def _readable(self, bridge: str) -> Iterator[None]:
+    def _translate_parse_errors(self, bridge: str) -> Iterator[None]:
         """Turn MalformedReplyError into Unreachable."""
         try:
             yield

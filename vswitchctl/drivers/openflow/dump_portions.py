@@ -26,33 +26,35 @@ from vswitchctl.pipeline.cookies import RULE_BITS
 ALL_TABLES = 0xFF
 """The table number that selects all tables (OFPTT_ALL, OpenFlow 1.4.1 section 7.3.4.1)."""
 
-PORTION = 6000
+MAX_PORTION_FLOWS = 6000
 """The maximum number of flows in one portion of a dump, if the cookies are evenly distributed.
 
 ovs-vswitchd lists this many flows in about 13 ms. Smaller portions would increase the total time, because
 ovs-vswitchd scans the whole table for each portion.
 """
 
-MOST_BITS = 8
+MAX_SPLIT_BITS = 8
 """The maximum number of cookie bits that are used to divide a table into portions.
 
 The number is limited because ovs-vswitchd scans the whole table for each portion.
 """
 
-_BITS = tuple(1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair)
+_SPLIT_BITS = tuple(
+    1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair
+)
 """The cookie bits that divide a table into portions, in the order of their use.
 
 The bits come alternately from two cookie fields, the owner hash and the rule number.
 """
 
-REST = 0.5
+PAUSE_FRACTION = 0.5
 """The pause between two portions of a dump, as a fraction of the time that the last reply took.
 
 During the pause, ovs-vswitchd forwards the packets that have queued up. A port's socket buffer holds a few
 hundred packets, which ovs-vswitchd forwards in less than 1 ms.
 """
 
-LONGEST_REST = 0.01
+MAX_PAUSE = 0.01
 """The maximum pause between two portions of a dump, in seconds.
 
 ovs-vswitchd runs its main loop a few hundred times in this period.
@@ -71,19 +73,19 @@ class Portion(NamedTuple):
 
 def portions(counts: Mapping[int, int]) -> list[Portion]:
     """Divide a dump of all flows into portions. `counts` has the number of flows in each non-empty table."""
-    if sum(counts.values()) <= PORTION:
+    if sum(counts.values()) <= MAX_PORTION_FLOWS:
         return [Portion()]
-    return portions_of(counts, counts)
+    return split_tables(counts, counts)
 
 
-def portions_of(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
+def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
     """Divide a dump of the given tables into portions. `counts` has the number of flows in each table."""
     selected = {table: flows for table, flows in counts.items() if table in tables}
-    return [portion for table, flows in sorted(selected.items()) for portion in _of_table(table, flows)]
+    return [portion for table, flows in sorted(selected.items()) for portion in _split_table(table, flows)]
 
 
-def _of_table(table: int, flows: int) -> Iterator[Portion]:
-    bits = _BITS[: min(MOST_BITS, (flows // PORTION).bit_length())]
+def _split_table(table: int, flows: int) -> Iterator[Portion]:
+    bits = _SPLIT_BITS[: min(MAX_SPLIT_BITS, (flows // MAX_PORTION_FLOWS).bit_length())]
     for number in range(1 << len(bits)):
         yield Portion(
             table, sum(bit for bit_index, bit in enumerate(bits) if number >> bit_index & 1), sum(bits)
@@ -120,7 +122,7 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
         yield reply.data[_MULTIPART_BODY:]
 
 
-def in_turn(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
+def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
     """Request the portions of a flow dump one at a time, and yield the bodies of the replies.
 
     ovs-vswitchd handles up to 50 requests before it polls its ports again (ofproto/connmgr.c), and then reads
@@ -138,19 +140,21 @@ def in_turn(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iter
         yield from pending_bodies
         pending_bodies = deque(bodies(channel, xid, timeout))
         replied_at = time.monotonic()
-        pause_end = replied_at + min((replied_at - sent_at) * REST, LONGEST_REST)
+        pause_end = replied_at + min((replied_at - sent_at) * PAUSE_FRACTION, MAX_PAUSE)
     yield from pending_bodies
 
 
-def everything(channel: Channel, timeout: float, tables: Collection[int] | None = None) -> Iterator[bytes]:
+def dump_all_flows(
+    channel: Channel, timeout: float, tables: Collection[int] | None = None
+) -> Iterator[bytes]:
     """Dump the flows of `tables`, or of all tables, in portions, and yield the bodies of the replies."""
     xid = channel.reserve(1).start
     channel.send([table_request(xid)])
     counts: dict[int, int] = {}
     for body in bodies(channel, xid, timeout):
         add_table_counts(counts, body)
-    dump_portions = portions(counts) if tables is None else portions_of(counts, tables)
-    yield from in_turn(channel, dump_portions, timeout)
+    dump_portions = portions(counts) if tables is None else split_tables(counts, tables)
+    yield from request_portions(channel, dump_portions, timeout)
 
 
 def flows_of(channel: Channel, cookies: Collection[int], timeout: float) -> Iterator[bytes]:

@@ -18,7 +18,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.time_scale import scaled
 
-CONNECT_SECONDS: Final = scaled(5.0)
+CONNECT_TIMEOUT: Final = scaled(5.0)
 """The timeout in seconds for opening a TCP connection, and separately for the TLS handshake."""
 
 KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 5, socket.TCP_KEEPINTVL: 2, socket.TCP_KEEPCNT: 3}
@@ -27,7 +27,7 @@ KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 5, socket.TCP_KEEPINTVL: 2, socket.TCP_
 The options set the idle seconds before the first probe, the seconds between probes, and the number of probes.
 """
 
-GONE_AFTER_MS: Final = 10_000
+UNACKNOWLEDGED_TIMEOUT_MS: Final = 10_000
 """The connection is closed if sent data stays unacknowledged this long (TCP_USER_TIMEOUT in tcp(7))."""
 
 Result = TypeVar("Result")
@@ -49,10 +49,10 @@ class RemoteTransports:
         if bridge not in self.sessions:
             raise ConnectionAbortedError("the bridge is no longer declared in a topology")
         address, identity = parse_server_address(self.sessions[bridge]), Identity(self._directory)
-        raw = socket.create_connection((str(address.address), address.port), CONNECT_SECONDS)
+        raw = socket.create_connection((str(address.address), address.port), CONNECT_TIMEOUT)
         try:
-            _watch(raw)
-            return raw if address.protocol == "tcp" else _secured(raw, str(address.address), identity)
+            _enable_keepalive(raw)
+            return raw if address.protocol == "tcp" else _start_tls(raw, str(address.address), identity)
         except BaseException:
             raw.close()
             raise
@@ -62,15 +62,15 @@ class RemoteTransports:
         return self.sessions.get(bridge, "no endpoint")
 
 
-def _watch(raw: socket.socket) -> None:
+def _enable_keepalive(raw: socket.socket) -> None:
     """Enable TCP keepalive and a timeout for unacknowledged data, so that a dead peer is detected."""
     raw.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in KEEPALIVE.items():
         raw.setsockopt(socket.IPPROTO_TCP, option, value)
-    raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, GONE_AFTER_MS)
+    raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_TIMEOUT_MS)
 
 
-def _secured(raw: socket.socket, address: str, identity: Identity) -> TlsSocket:
+def _start_tls(raw: socket.socket, address: str, identity: Identity) -> TlsSocket:
     """Perform the TLS handshake on a connected socket, and return the TLS socket. Raises OSError."""
     try:
         wrapped = identity.context().wrap_socket(raw, server_hostname=address, do_handshake_on_connect=False)
@@ -117,12 +117,12 @@ class TlsSocket:
 
     def handshake(self) -> None:
         """Perform the TLS handshake. Raises ssl.SSLError, TimeoutError or OSError."""
-        self._once(self._sock.do_handshake)
+        self._retry(self._sock.do_handshake)
 
     def recv(self, size: int) -> bytes:
         """Receive up to `size` bytes, or b'' if the connection is closed. Raises TimeoutError or OSError."""
         try:
-            return self._once(partial(self._sock.recv, size))
+            return self._retry(partial(self._sock.recv, size))
         # os-ken would retry the read after an SSLError, so a different exception is raised.
         except ssl.SSLError as error:
             self._identity.note(error)
@@ -132,9 +132,9 @@ class TlsSocket:
         """Send all data. Raises TimeoutError if sending stalls, and OSError if the connection fails."""
         unsent = memoryview(data)
         while unsent:
-            unsent = unsent[self._once(partial(self._sock.send, unsent)) :]
+            unsent = unsent[self._retry(partial(self._sock.send, unsent)) :]
 
-    def _once(self, call: Callable[[], Result]) -> Result:
+    def _retry(self, call: Callable[[], Result]) -> Result:
         """Retry a non-blocking OpenSSL call until it succeeds, or raise TimeoutError.
 
         Between attempts, the method waits for the socket without holding the lock.

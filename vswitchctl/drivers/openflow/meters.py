@@ -66,15 +66,15 @@ def parse_meter_config(bodies: Iterable[bytes], most: int = 0) -> ObservedMeters
 def read_meters(channel: Channel, timeout: float) -> ObservedMeters:
     """Read all meters of a bridge and the highest possible meter ID. Raises Unreachable or ApplyError."""
     try:
-        (features,) = ask(channel, meter_features_request, timeout)
+        (features,) = request_multipart(channel, meter_features_request, timeout)
         has_meters = len(features) >= ofp.OFP_METER_FEATURES_SIZE
         maximum = parser.OFPMeterFeaturesStats.parser(features, 0).max_meter if has_meters else 0
-        return parse_meter_config(ask(channel, meter_request, timeout), maximum)
+        return parse_meter_config(request_multipart(channel, meter_request, timeout), maximum)
     except MalformedReplyError as error:
         raise Unreachable(f"cannot parse the meters that bridge '{channel.bridge}' sent: {error}") from error
 
 
-def ask(
+def request_multipart(
     channel: Channel, request: Callable[[int], bytes], timeout: float, what: str = "meters"
 ) -> list[bytes]:
     """Send a multipart request and return the bodies of its replies. Raises Unreachable or ApplyError."""

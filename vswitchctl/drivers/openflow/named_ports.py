@@ -38,7 +38,7 @@ class NamedPorts:
         self.bridges = bridges
         self._openflow = openflow
         self._lock = threading.Lock()
-        self._numbers: dict[str, dict[str, int]] = {}
+        self._port_numbers: dict[str, dict[str, int]] = {}
         self._used = OvsState(dict(known))
         self._observed: ObservedOvs | None = None
 
@@ -54,10 +54,10 @@ class NamedPorts:
         """
         for bridge in self.bridges:
             self._openflow.reach(bridge)
-            if bridge not in self._numbers:
+            if bridge not in self._port_numbers:
                 ports = self._openflow.ports(bridge)
                 with self._lock:
-                    self._numbers[bridge], self._observed = ports, None
+                    self._port_numbers[bridge], self._observed = ports, None
         with self._lock:
             if self._observed is None:
                 self._observed = self._look()
@@ -66,7 +66,7 @@ class NamedPorts:
     def forget(self, bridge: str) -> None:
         """Discard the cached port numbers of a bridge."""
         with self._lock:
-            self._numbers.pop(bridge, None)
+            self._port_numbers.pop(bridge, None)
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
         """Record which bridges and ports are in use, and return the changes that failed.
@@ -77,7 +77,7 @@ class NamedPorts:
         failures = []
         for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
             try:
-                self._change(change)
+                self._apply_change(change)
             except (Conflict, ApplyError) as error:
                 failures.append(Failure(change, str(error)))
         with self._lock:
@@ -89,9 +89,9 @@ class NamedPorts:
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
         """Return the OpenFlow port numbers of the ports that the changes affect."""
         return {
-            change.key: self._numbers[change.key.bridge][change.key.name]
+            change.key: self._port_numbers[change.key.bridge][change.key.name]
             for change in changes
-            if change.kind is Kind.PORT and change.key.name in self._numbers.get(change.key.bridge, {})
+            if change.kind is Kind.PORT and change.key.name in self._port_numbers.get(change.key.bridge, {})
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
@@ -111,7 +111,7 @@ class NamedPorts:
         """Return no queues, because queues can be configured only through OVSDB."""
         return ()
 
-    def _change(self, change: Change) -> None:
+    def _apply_change(self, change: Change) -> None:
         match change:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
@@ -131,7 +131,7 @@ class NamedPorts:
                         ),
                         "add 'ovsdb:' to the bridge in the topology file",
                     )
-                if key.name not in self._numbers.get(key.bridge, {}):
+                if key.name not in self._port_numbers.get(key.bridge, {}):
                     raise Conflict(
                         f"bridge '{key.bridge}' has no port '{key.name}'", "add the port on the remote switch"
                     )
@@ -152,7 +152,7 @@ class NamedPorts:
         bridges, ports = dict(self._used.bridges), dict(self._used.ports)
         ofports = {
             PortKey(bridge, name): number
-            for bridge, numbers in self._numbers.items()
+            for bridge, numbers in self._port_numbers.items()
             for name, number in numbers.items()
             if PortKey(bridge, name) in ports
         }

@@ -120,17 +120,17 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
     for body in bodies:
         offset = 0
         while offset < len(body):
-            length, match = _lengths(body, offset)
-            record, stop = _record(length, match), _run_end(body, offset, length)
+            length, match = _read_lengths(body, offset)
+            record, stop = _record_format(length, match), _run_end(body, offset, length)
             flows: Iterable[tuple[bytes, ...]] = (
                 (record.unpack_from(body, offset),)
                 if stop == offset + length
                 else record.iter_unpack(memoryview(body)[offset:stop])
             )
             for table, priority, rest, cookie, fields, instructions in flows:
-                if cookie[0] != _OURS:
+                if cookie[0] != _OWN_COOKIE_PREFIX:
                     foreign[table + priority + fields] = cookie + rest + instructions
-                elif cookie[6:] == _LEARNED:
+                elif cookie[6:] == _LEARNED_COOKIE_SUFFIX:
                     learned += 1
                 else:
                     key, value = table + priority + fields, cookie + rest + instructions
@@ -146,11 +146,11 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
     return ObservedFlows(owned, foreign, learned)
 
 
-_OURS, _LEARNED = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
+_OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
 """The first cookie byte of vswitchctl's flows, and the last two cookie bytes of learned flows."""
 
 
-def _lengths(body: bytes, offset: int) -> tuple[int, int]:
+def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
     """Return the length of a flow record and the length of its match.
 
     Raises MalformedReplyError if either length is invalid.
@@ -189,7 +189,7 @@ _LENGTH_BYTES = (0, 1, 50, 51)
 
 
 @lru_cache(maxsize=4096)
-def _record(length: int, match: int) -> Struct:
+def _record_format(length: int, match: int) -> Struct:
     """Return the format of an ofp_flow_stats record with the given total length and match length.
 
     The format extracts the table, the priority, the timeouts and flags, the cookie, the match fields and the
@@ -219,16 +219,16 @@ class FlowDump:
     def __init__(self, bodies: Iterable[bytes]) -> None:
         """Index and compress each reply as it arrives from the switch. Raises MalformedReplyError."""
         self._deflated: list[bytes] = []
-        self._turn = Lock()
+        self._decompress_lock = Lock()
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
         for number, body in enumerate(bodies):
-            for owner in {body[offset + 24 : offset + 30] for offset in _places(body)}:
+            for owner in {body[offset + 24 : offset + 30] for offset in _flow_offsets(body)}:
                 self._by_owner[owner].append(number)
             self._deflated.append(zlib.compress(body, 1))
 
     def __iter__(self) -> Iterator[CountedFlow]:
         bodies = map(zlib.decompress, self._deflated)
-        return (_counted(body, offset) for body in bodies for offset in _places(body))
+        return (_parse_counted_flow(body, offset) for body in bodies for offset in _flow_offsets(body))
 
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
         """Yield the flows whose cookies begin with one of the 6-byte prefixes in `owners`.
@@ -236,21 +236,21 @@ class FlowDump:
         The method uses an index to decompress only the replies that contain such flows.
         """
         numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
-        return (flow for number in numbers for flow in self._of(number, owners))
+        return (flow for number in numbers for flow in self._select_flows(number, owners))
 
-    def _of(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
+    def _select_flows(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
         # The lock limits memory use. Without the lock, every concurrent query would hold a decompressed
         # reply.
-        with self._turn:
+        with self._decompress_lock:
             body = zlib.decompress(self._deflated[number])
             return [
-                _counted(body, offset)
-                for offset in _places(body)
+                _parse_counted_flow(body, offset)
+                for offset in _flow_offsets(body)
                 if body[offset + 24 : offset + 30] in owners
             ]
 
 
-def _counted(body: bytes, offset: int) -> CountedFlow:
+def _parse_counted_flow(body: bytes, offset: int) -> CountedFlow:
     length, table, seconds, nanoseconds, priority, rest, cookie, packets, byte_count, match = (
         _COUNTED.unpack_from(body, offset)
     )
@@ -259,11 +259,11 @@ def _counted(body: bytes, offset: int) -> CountedFlow:
     return CountedFlow(key, value, packets, byte_count, seconds + nanoseconds / 1e9)
 
 
-def _places(body: bytes) -> Iterator[int]:
+def _flow_offsets(body: bytes) -> Iterator[int]:
     """Yield the offset of each flow record in a multipart reply. Raises MalformedReplyError."""
     offset = 0
     while offset < len(body):
-        length, _ = _lengths(body, offset)
+        length, _ = _read_lengths(body, offset)
         end = _run_end(body, offset, length)
         yield from range(offset, end, length)
         offset = end

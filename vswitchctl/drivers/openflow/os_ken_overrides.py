@@ -82,15 +82,15 @@ class BufferedUnixSocket:
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
-        self._taken = memoryview(bytearray(RECEIVE_BYTES))
+        self._buffer = memoryview(bytearray(RECEIVE_BYTES))
         self._start = self._end = 0
 
     def recv(self, size: int) -> bytes:
         """Return up to `size` received bytes. Only one thread may call this method. Raises OSError."""
         if self._start == self._end:
-            self._start, self._end = 0, self._sock.recv_into(self._taken)
+            self._start, self._end = 0, self._sock.recv_into(self._buffer)
         start, self._start = self._start, min(self._start + size, self._end)
-        return bytes(self._taken[start : self._start])
+        return bytes(self._buffer[start : self._start])
 
     def settimeout(self, seconds: float) -> None:
         """Set the timeout for connecting and sending with SO_SNDTIMEO.
@@ -169,7 +169,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
 _PACKET_IN2 = pack(">II", 0x2320, 30)
 """The vendor ID and subtype that identify an NXT_PACKET_IN2 message (nicira-ext.h)."""
 
-_SHORTEST_FRAME = 14
+_MIN_FRAME_BYTES = 14
 
 
 def _count_overflow_bytes(message: bytes) -> int:
@@ -182,7 +182,7 @@ def _count_overflow_bytes(message: bytes) -> int:
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0
     packet = int.from_bytes(message[18:20], "big") if len(message) >= 20 else 0
-    if 4 + _SHORTEST_FRAME <= packet <= len(message) - 16:
+    if 4 + _MIN_FRAME_BYTES <= packet <= len(message) - 16:
         return 0
     return int.from_bytes(message[2:4], "big") + 0x10000 - len(message)
 
@@ -193,14 +193,14 @@ class _HandshakeLimit:
     def __init__(self, sock: Any, datapath: SwitchDatapath) -> None:
         self._sock = sock
         self._datapath = datapath
-        self._left = MAX_HANDSHAKE_BYTES
+        self._remaining_bytes = MAX_HANDSHAKE_BYTES
 
     def recv(self, size: int) -> bytes:
         """Receive up to `size` bytes. Raises OSError if the handshake exceeds `MAX_HANDSHAKE_BYTES`."""
         data: bytes = self._sock.recv(size)
         if self._datapath.state != MAIN_DISPATCHER:
-            self._left -= len(data)
-            if self._left < 0:
+            self._remaining_bytes -= len(data)
+            if self._remaining_bytes < 0:
                 raise ConnectionAbortedError("the switch sent too much data during the OpenFlow handshake")
         return data
 

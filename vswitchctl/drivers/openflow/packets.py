@@ -20,7 +20,7 @@ from os_ken.ofproto import ofproto_v1_4 as ofp
 
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.arp_limit import ArpLimit
-from vswitchctl.drivers.openflow.wire import BUFFER, HEADER, MessageType, message, set_meter
+from vswitchctl.drivers.openflow.wire import BUFFER_BYTES, HEADER, MessageType, message, set_meter
 from vswitchctl.fair_queue import FairQueue
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import NICIRA
@@ -30,7 +30,7 @@ from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
 
 LOG = logging.getLogger(__name__)
 
-WAITING = 1024
+MAX_QUEUED_PACKET_INS = 1024
 """The maximum number of queued packet-ins. About this many arrive in one second at the rate limit."""
 
 RATE, BURST = 1000, 50
@@ -73,7 +73,7 @@ def packet_outs(packets: Packets) -> Iterator[bytes]:
         length = len(packets.bodies[0])
         head = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
         head = message(MessageType.PACKET_OUT, PACKET_OUT_XID, head + bytes(length))[:-length]
-        step = max(1, BUFFER // (len(head) + length))
+        step = max(1, BUFFER_BYTES // (len(head) + length))
         for start in range(0, len(packets.bodies), step):
             yield head + head.join(packets.bodies[start : start + step])
 
@@ -92,7 +92,7 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
     Return None if the message is malformed or is any other packet-in.
     """
     try:
-        properties = dict(_properties(data[HEADER.size + 8 :]))
+        properties = dict(_parse_properties(data[HEADER.size + 8 :]))
         userdata = properties.get(_USERDATA, b"")
         opcode = opcode_of(userdata[:2] if userdata.startswith(SHARED) else userdata)
         if opcode is None or data[1] != MessageType.EXPERIMENTER:
@@ -100,7 +100,7 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
         packet = properties[_PACKET]
         cookie = int.from_bytes(properties.get(_COOKIE, b"")[4:], "big")
         table = int.from_bytes(properties.get(_TABLE, b"")[:1], "big")
-        fields = dict(_fields(properties.get(_METADATA, b"")))
+        fields = dict(_parse_fields(properties.get(_METADATA, b"")))
     except (StructError, LookupError, ValueError):
         return None
     if userdata.startswith(SHARED):
@@ -110,19 +110,19 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
     return PacketIn(bridge, opcode, cookie, table, fields, packet, userdata[len(SHARED) :])
 
 
-def _share_of(data: bytes) -> bytes:
+def _read_tenant_key(data: bytes) -> bytes:
     """Return the tenant key under which a packet-in is queued, or b"" if the message names no tenant.
 
     The function does not parse the match fields of the packet-in.
     """
     try:
-        userdata = dict(_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
+        userdata = dict(_parse_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
     except (StructError, ValueError):
         return b""
     return userdata[len(SHARED) :] if userdata.startswith(SHARED) else b""
 
 
-def _properties(data: bytes) -> Iterator[tuple[int, bytes]]:
+def _parse_properties(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type and the value of each property of a packet-in.
 
     Raises StructError or ValueError if a property is truncated.
@@ -139,7 +139,7 @@ def _properties(data: bytes) -> Iterator[tuple[int, bytes]]:
         offset += length + 7 & ~7
 
 
-def _fields(data: bytes) -> Iterator[tuple[str, int]]:
+def _parse_fields(data: bytes) -> Iterator[tuple[str, int]]:
     """Yield the name and the value of each known match field, and ignore masks.
 
     Raises StructError or ValueError if a field is truncated.
@@ -169,7 +169,7 @@ class PacketIns:
     def __init__(self, handle: Handler, send: Send) -> None:
         self._handle = handle
         self._send = send
-        self._waiting = FairQueue[tuple[str, bytes]](WAITING)
+        self._waiting = FairQueue[tuple[str, bytes]](MAX_QUEUED_PACKET_INS)
         self._changed = threading.Condition()
         self._ending = False
         self._dropped = 0
@@ -192,7 +192,7 @@ class PacketIns:
 
     def put(self, bridge: str, data: bytes) -> None:
         """Queue a packet-in without blocking. The thread of an OpenFlow session calls this method."""
-        share = _share_of(data) or bridge
+        share = _read_tenant_key(data) or bridge
         with self._changed:
             if self._waiting.put(share, (bridge, data)) is not None:
                 self._dropped += 1

@@ -23,7 +23,7 @@ from vswitchctl.drivers.openflow.channel import Channel, Reply
 from vswitchctl.drivers.openflow.observed import FlowFailure
 from vswitchctl.drivers.openflow.wire import (
     ATOMIC_ORDERED,
-    BUFFER,
+    BUFFER_BYTES,
     HEADER,
     VERSION,
     Bundle,
@@ -45,16 +45,16 @@ avoids the modify command, which would keep the old counters and the cookie of t
 _ANY = b"\xff" * 12
 """The encoded values OFP_NO_BUFFER, OFPP_ANY and OFPG_ANY, which every flow-mod contains."""
 
-_MATCH_AT = 48
+_MATCH_OFFSET = 48
 """The offset of the match from the start of a flow-mod message (OpenFlow 1.4.1 section 7.3.4.1)."""
 
-_BUNDLED = 16
+_BUNDLE_HEADER_BYTES = 16
 """The size of the ofp_bundle_add_msg header before a bundled message (OpenFlow 1.4.1 section 7.3.9.6)."""
 
-LONGEST = 0xFFFF
+MAX_MESSAGE_BYTES = 0xFFFF
 """The maximum size of an OpenFlow message, whose length field has 16 bits."""
 
-_FEW = 16
+_MAX_SMALL_BATCH = 16
 """Up to this many flow-mods are encoded one at a time. Larger batches are encoded with strided copies."""
 
 Mod = tuple[FlowKey, FlowValue | None]
@@ -68,7 +68,7 @@ value.
 """
 
 
-def by_shape(mods: Iterable[Mod]) -> list[Mod]:
+def sort_by_shape(mods: Iterable[Mod]) -> list[Mod]:
     """Sort flow-mods for bulk encoding, with additions before deletions and then by key and value length."""
     shapes: defaultdict[Shape, list[Mod]] = defaultdict(list)
     for mod in mods:
@@ -85,7 +85,7 @@ def _shape(mod: Mod) -> Shape:
 def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
     """Yield the layout, start index and end index of each run of flow-mods with the same layout.
 
-    `mods` must have been sorted with `by_shape`.
+    `mods` must have been sorted with `sort_by_shape`.
     """
     start = 0
     while start < len(mods):
@@ -96,23 +96,26 @@ def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
 
 
 def message_length(mod: Mod) -> int:
-    """Return the size in bytes of a flow-mod inside a bundle. A message above `LONGEST` cannot be sent."""
+    """Return the size in bytes of a flow-mod inside a bundle.
+
+    A message above `MAX_MESSAGE_BYTES` cannot be sent.
+    """
     return _length(_shape(mod))
 
 
 def _length(shape: Shape) -> int:
-    return _flow_mod(*shape[1:]).size + _BUNDLED
+    return _flow_mod(*shape[1:]).size + _BUNDLE_HEADER_BYTES
 
 
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
     """Encode flow-mods into buffers, with consecutive transaction IDs that start at `xid`.
 
-    `mods` must have been sorted with `by_shape`. Unless `bundle` is None, the messages are added to the
+    `mods` must have been sorted with `sort_by_shape`. Unless `bundle` is None, the messages are added to the
     bundle with that ID.
     """
     for (_, key_length, value_length), begin, end in _runs(mods):
         shape = _flow_mod(key_length, value_length)
-        step = max(1, BUFFER // shape.size)
+        step = max(1, BUFFER_BYTES // shape.size)
         for start in range(begin, end, step):
             part = mods[start : min(start + step, end)]
             yield shape.pack(part, xid, bundle)
@@ -135,10 +138,10 @@ class _FlowMod:
 
     def __init__(self, key_length: int, value_length: int) -> None:
         match, instructions = key_length - 3, max(0, value_length - 14)
-        instructions_at = _MATCH_AT + (match + 4 + 7) // 8 * 8
+        instructions_at = _MATCH_OFFSET + (match + 4 + 7) // 8 * 8
         self.size = instructions_at + instructions
         self._adds = value_length > 0
-        self._key_spans = (_Span(24, 0, 1), _Span(30, 1, 2), _Span(_MATCH_AT + 4, 3, match))
+        self._key_spans = (_Span(24, 0, 1), _Span(30, 1, 2), _Span(_MATCH_OFFSET + 4, 3, match))
         self._value_spans = (
             *(_Span(8, 0, 8), _Span(26, 8, 4), _Span(44, 12, 2)),
             _Span(instructions_at, 14, instructions),
@@ -146,10 +149,10 @@ class _FlowMod:
         blank = bytearray(self.size)
         blank[25] = _ADD if self._adds else _DELETE_STRICT
         blank[32:44] = _ANY
-        blank[_MATCH_AT : _MATCH_AT + 4] = pack(">HH", 1, match + 4)
+        blank[_MATCH_OFFSET : _MATCH_OFFSET + 4] = pack(">HH", 1, match + 4)
         if not self._adds:
             blank[8:24] = pack(">QQ", MAGIC, MASK)
-        if self.size <= LONGEST:
+        if self.size <= MAX_MESSAGE_BYTES:
             blank[:4] = pack(">BBH", VERSION, MessageType.FLOW_MOD, self.size)
         self._blank = bytes(blank)
 
@@ -157,7 +160,7 @@ class _FlowMod:
         """Encode flow-mods into one buffer, with consecutive transaction IDs that start at `xid`."""
         head = b""
         if bundle is not None:
-            length = self.size + _BUNDLED
+            length = self.size + _BUNDLE_HEADER_BYTES
             head = pack(
                 ">BBHIIHH", VERSION, MessageType.BUNDLE_ADD_MESSAGE, length, 0, bundle, 0, ATOMIC_ORDERED
             )
@@ -166,17 +169,19 @@ class _FlowMod:
         sources: list[tuple[bytes, tuple[_Span, ...]]] = [(keys, self._key_spans)]
         if self._adds:
             sources.append((values, self._value_spans))
-        numbers = _numbers(xid, len(mods))
-        sources += [(numbers, (_Span(to, 0, 4),)) for to in ((4,) if not head else (4 - _BUNDLED, 4))]
+        numbers = _encode_xids(xid, len(mods))
+        sources += [
+            (numbers, (_Span(to, 0, 4),)) for to in ((4,) if not head else (4 - _BUNDLE_HEADER_BYTES, 4))
+        ]
         buffer = bytearray((head + self._blank) * len(mods))
-        fill = _fill_each if len(mods) <= _FEW else _fill_columns
+        fill = _fill_each if len(mods) <= _MAX_SMALL_BATCH else _fill_columns
         for source, spans in sources:
             for to, start, length in spans:
                 fill(buffer, source, len(mods), _Span(to + len(head), start, length))
         return buffer
 
 
-def _numbers(first: int, count: int) -> bytes:
+def _encode_xids(first: int, count: int) -> bytes:
     numbers = array("I", range(first, first + count))
     if byteorder == "little":
         numbers.byteswap()
@@ -201,17 +206,17 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
     return _FlowMod(key_length, value_length)
 
 
-RUN_OF = 500
+FLOWS_PER_BUNDLE = 500
 """The number of flows in each bundle when an empty bridge is filled.
 
 The switch applies one bundle while the driver sends the next bundle. With 4,000 flows in each bundle,
 ovs-vswitchd takes 10% longer.
 """
 
-SORTED = 8 * RUN_OF
+SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
 """This many flows are sorted by message layout at a time, so that each bundle needs few templates."""
 
-BUNDLE_ATTEMPTS = 5
+MAX_BUNDLE_ATTEMPTS = 5
 """The maximum number of attempts to commit a bundle. Each retry omits the flows that were refused.
 
 After the last attempt, the remaining flows are sent individually, because a full flow table makes every
@@ -242,24 +247,24 @@ def program(
     mods: Iterable[Mod] = chain(add.items(), ((key, None) for key in remove))
     failures: list[FlowFailure] = []
     if blank:
-        fill = _Fill(channel, mods, len(add) + len(remove))
+        fill = _InitialFill(channel, mods, len(add) + len(remove))
         failures, mods = fill.run(timeout, progress), fill.last
-    sendable, too_long = _sendable(mods)
-    failures += too_long + _bundle(channel, sendable, timeout)
+    sendable, too_long = _split_sendable(mods)
+    failures += too_long + _commit_with_retries(channel, sendable, timeout)
     progress(len(sendable) + len(too_long))
     return failures
 
 
-def _sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
+def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
     """Return the sorted flow-mods that fit into an OpenFlow message, and a failure for each other flow."""
-    mods = by_shape(some)
-    if all(_length(shape) <= LONGEST for shape, _, _ in _runs(mods)):
+    mods = sort_by_shape(some)
+    if all(_length(shape) <= MAX_MESSAGE_BYTES for shape, _, _ in _runs(mods)):
         return mods, []
-    failures = [FlowFailure(mod[0], _TOO_LONG) for mod in mods if message_length(mod) > LONGEST]
-    return [mod for mod in mods if message_length(mod) <= LONGEST], failures
+    failures = [FlowFailure(mod[0], _TOO_LONG) for mod in mods if message_length(mod) > MAX_MESSAGE_BYTES]
+    return [mod for mod in mods if message_length(mod) <= MAX_MESSAGE_BYTES], failures
 
 
-class _Fill:
+class _InitialFill:
     """Fills an empty bridge with a stream of bundles, without waiting for replies between the bundles.
 
     Each bundle is sorted and encoded while the switch applies the previous bundle.
@@ -272,12 +277,12 @@ class _Fill:
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
         self.last: list[Mod] = []
         self._channel = channel
-        self._coming = self._without_last(mods) if count > RUN_OF else iter(mods)
-        self._xids = channel.reserve((count // RUN_OF + 1) * (RUN_OF + 2) + 1)
+        self._coming = self._defer_table_zero(mods) if count > FLOWS_PER_BUNDLE else iter(mods)
+        self._xids = channel.reserve((count // FLOWS_PER_BUNDLE + 1) * (FLOWS_PER_BUNDLE + 2) + 1)
         self._parts: list[tuple[Sequence[FlowKey], Sequence[FlowValue | None]]] = []
         self._failures: list[FlowFailure] = []
 
-    def _without_last(self, mods: Iterable[Mod]) -> Iterator[Mod]:
+    def _defer_table_zero(self, mods: Iterable[Mod]) -> Iterator[Mod]:
         for mod in mods:
             if mod[0][0]:  # The first byte of a flow's key is the table number.
                 yield mod
@@ -290,38 +295,42 @@ class _Fill:
         progress(len(self._failures))
         failed: set[int] = set()
         for reply in self._channel.replies(self._xids[-1], timeout):
-            part, position = divmod(reply.xid - self._xids.start, RUN_OF + 2)
+            part, position = divmod(reply.xid - self._xids.start, FLOWS_PER_BUNDLE + 2)
             if reply.kind == MessageType.ERROR and part < len(self._parts):
                 failed.add(part)
-            elif reply.kind == MessageType.BUNDLE_CONTROL and position == RUN_OF + 1 and part not in failed:
+            elif (
+                reply.kind == MessageType.BUNDLE_CONTROL
+                and position == FLOWS_PER_BUNDLE + 1
+                and part not in failed
+            ):
                 progress(len(self._parts[part][0]))
         for part in sorted(failed):
             mods = list(zip(*self._parts[part], strict=True))
-            self._failures += _bundle(self._channel, mods, timeout)
+            self._failures += _commit_with_retries(self._channel, mods, timeout)
             progress(len(mods))
         return self._failures
 
     def _stream(self) -> Iterator[bytes | bytearray]:
         """Yield the encoded messages of each bundle, and finally a barrier request."""
-        while batch := list(islice(self._coming, SORTED)):
-            mods, too_long = _sendable(batch)
+        while batch := list(islice(self._coming, SORT_BATCH_SIZE)):
+            mods, too_long = _split_sendable(batch)
             self._failures += too_long
-            for start in range(0, len(mods), RUN_OF):
-                yield self._messages(mods[start : start + RUN_OF])
+            for start in range(0, len(mods), FLOWS_PER_BUNDLE):
+                yield self._messages(mods[start : start + FLOWS_PER_BUNDLE])
         yield barrier(self._xids[-1])
 
     def _messages(self, mods: Sequence[Mod]) -> bytes:
         """Encode the next bundle as an open request, the flow-mods and a commit request."""
-        xid = self._xids[len(self._parts) * (RUN_OF + 2)]
+        xid = self._xids[len(self._parts) * (FLOWS_PER_BUNDLE + 2)]
         self._parts.append(([key for key, _ in mods], [value for _, value in mods]))
         open_request = bundle_control(xid, xid, Bundle.OPEN_REQUEST)
-        commit_request = bundle_control(xid + RUN_OF + 1, xid, Bundle.COMMIT_REQUEST)
+        commit_request = bundle_control(xid + FLOWS_PER_BUNDLE + 1, xid, Bundle.COMMIT_REQUEST)
         return b"".join((open_request, *flow_mods(mods, xid + 1, xid), commit_request))
 
 
-def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
+def _commit_with_retries(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowFailure]:
     failures: list[FlowFailure] = []
-    for _ in range(BUNDLE_ATTEMPTS):
+    for _ in range(MAX_BUNDLE_ATTEMPTS):
         if not mods:
             return failures
         refused, committed = _try_bundle(channel, mods, timeout)
@@ -329,7 +338,7 @@ def _bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> list[FlowF
         if committed:
             return failures
         mods = [mod for position, mod in enumerate(mods) if position not in refused]
-    refused = _one_by_one(channel, mods, timeout)
+    refused = _send_unbundled(channel, mods, timeout)
     return failures + [FlowFailure(mods[position][0], reason) for position, reason in sorted(refused.items())]
 
 
@@ -338,16 +347,16 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
 
     Raises Unreachable if the session is lost, and ApplyError if the switch does not support bundles.
     """
-    mods = by_shape([mod for mod in flows.items() if message_length(mod) <= LONGEST])
+    mods = sort_by_shape([mod for mod in flows.items() if message_length(mod) <= MAX_MESSAGE_BYTES])
     refused: list[FlowFailure] = []
-    for start in range(0, len(mods), RUN_OF):
-        part = mods[start : start + RUN_OF]
+    for start in range(0, len(mods), FLOWS_PER_BUNDLE):
+        part = mods[start : start + FLOWS_PER_BUNDLE]
         xids = channel.reserve(len(part) + 3)
         bundle, last_xid = xids[0], xids[-1]
         channel.send([bundle_control(bundle, bundle, Bundle.OPEN_REQUEST)])
         channel.send(flow_mods(part, xids[1], bundle))
         channel.send([bundle_control(xids[-2], bundle, Bundle.DISCARD_REQUEST) + barrier(last_xid)])
-        refusals = _refused(channel, xids[1], len(part), channel.replies(last_xid, timeout))
+        refusals = _collect_errors(channel, xids[1], len(part), channel.replies(last_xid, timeout))
         refused += [FlowFailure(part[position][0], reason) for position, reason in sorted(refusals.items())]
     return refused
 
@@ -366,23 +375,23 @@ def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[
         flow_mods(mods, first_xid, bundle),
         [bundle_control(commit_xid, bundle, Bundle.COMMIT_REQUEST) + barrier(last_xid)],
     )
-    channel.send([b"".join(stream)] if len(mods) <= RUN_OF else stream)
+    channel.send([b"".join(stream)] if len(mods) <= FLOWS_PER_BUNDLE else stream)
     replies = list(channel.replies(last_xid, timeout))
     committed = any(reply.kind == MessageType.BUNDLE_CONTROL and reply.xid == commit_xid for reply in replies)
-    return _refused(channel, first_xid, len(mods), iter(replies)), committed
+    return _collect_errors(channel, first_xid, len(mods), iter(replies)), committed
 
 
-def _one_by_one(channel: Channel, mods: Sequence[Mod], timeout: float) -> Refused:
+def _send_unbundled(channel: Channel, mods: Sequence[Mod], timeout: float) -> Refused:
     """Send flow-mods without a bundle, so that the switch accepts or refuses each flow separately."""
     if not mods:
         return {}
     xids = channel.reserve(len(mods) + 1)
     channel.send(flow_mods(mods, xids[0], None))
     channel.send([barrier(xids[-1])])
-    return _refused(channel, xids[0], len(mods), channel.replies(xids[-1], timeout))
+    return _collect_errors(channel, xids[0], len(mods), channel.replies(xids[-1], timeout))
 
 
-def _refused(channel: Channel, first: int, count: int, replies: Iterator[Reply]) -> Refused:
+def _collect_errors(channel: Channel, first: int, count: int, replies: Iterator[Reply]) -> Refused:
     """Map the index of each refused flow-mod to the switch's error message.
 
     Raises ApplyError if the switch reported errors, but no error belongs to a flow.

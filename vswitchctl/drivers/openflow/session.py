@@ -30,7 +30,7 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-FIRST_DELAY, LONGEST_DELAY = 0.05, 2.0
+MIN_RECONNECT_INTERVAL, MAX_RECONNECT_INTERVAL = 0.05, 2.0
 """The first and the longest delay in seconds before reconnecting. The delay doubles after each failure."""
 
 CONNECT_TIMEOUT = scaled(2.0)
@@ -104,12 +104,12 @@ class _Session(threading.Thread):
         self._socket: Any = None
 
     def run(self) -> None:
-        delay = FIRST_DELAY
+        delay = MIN_RECONNECT_INTERVAL
         while not self._ending.is_set():
             if self._serve():
-                delay = FIRST_DELAY
+                delay = MIN_RECONNECT_INTERVAL
             self._ending.wait(delay)
-            delay = min(delay * 2, LONGEST_DELAY)
+            delay = min(delay * 2, MAX_RECONNECT_INTERVAL)
 
     def stop(self) -> None:
         """Request the end of the session from any thread. Call `join` to wait until the session has ended."""

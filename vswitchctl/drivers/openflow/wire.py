@@ -54,7 +54,7 @@ ATOMIC_ORDERED: int = ofp.OFPBF_ATOMIC | ofp.OFPBF_ORDERED
 WHOLE_COOKIE = 0xFFFFFFFFFFFFFFFF
 """The mask for an exact match of the cookie."""
 
-BUFFER = 1 << 18
+BUFFER_BYTES = 1 << 18
 """Bulk messages are encoded in buffers of this many bytes.
 
 The size is small enough for the CPU cache, and large enough for os-ken's send queue, which holds only 16

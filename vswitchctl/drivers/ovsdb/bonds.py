@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from vswitchctl.drivers.ovsdb.port_qos import only
+from vswitchctl.drivers.ovsdb.port_qos import optional_value
 from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.resources import BondSpec
 
@@ -41,9 +41,11 @@ def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
     names = {interface.name for interface in interfaces}
     if row.name in names:
         return None
-    lacp = only(row.lacp) or "off"
+    lacp = optional_value(row.lacp) or "off"
     has_lacp_settings = lacp == "off" or LACP.items() <= row.other_config.items()
-    return BondSpec(tuple(sorted(names)), only(row.bond_mode) or "", lacp if has_lacp_settings else "")
+    return BondSpec(
+        tuple(sorted(names)), optional_value(row.bond_mode) or "", lacp if has_lacp_settings else ""
+    )
 
 
 def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState:
@@ -51,32 +53,35 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
 
     ovs-vswitchd identifies the active member by its MAC address.
     """
-    active = only(row.bond_active_slave)
+    active = optional_value(row.bond_active_slave)
     by_name = {interface.name: interface for interface in interfaces}
     return BondState(
         bond.mode,
         tuple(
             BondMember(
                 name,
-                only(by_name[name].link_state) == "up",
-                None if bond.lacp == "off" else bool(only(by_name[name].lacp_current)),
+                optional_value(by_name[name].link_state) == "up",
+                None if bond.lacp == "off" else bool(optional_value(by_name[name].lacp_current)),
             )
             for name in bond.members
         ),
-        next((name for name in bond.members if active and only(by_name[name].mac_in_use) == active), ""),
+        next(
+            (name for name in bond.members if active and optional_value(by_name[name].mac_in_use) == active),
+            "",
+        ),
     )
 
 
-def without_link(interfaces: Iterable[Any]) -> bool | None:
+def link_down_status(interfaces: Iterable[Any]) -> bool | None:
     """Return the link status of a port or bond, in the encoding of `ObservedOvs.down`.
 
     The result is None if any device has a link. Otherwise, the result is True if a device is down, and False
     if a device is missing. A missing device has no link state and the OpenFlow port number -1. Such a device
     may still appear, for example after a boot.
     """
-    states = {only(interface.link_state) for interface in interfaces}
+    states = {optional_value(interface.link_state) for interface in interfaces}
     if "up" in states:
         return None
     if "down" in states:
         return True
-    return False if any(only(interface.ofport) == -1 for interface in interfaces) else None
+    return False if any(optional_value(interface.ofport) == -1 for interface in interfaces) else None

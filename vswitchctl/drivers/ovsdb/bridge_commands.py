@@ -6,7 +6,7 @@ from typing import Any
 
 from vswitchctl.drivers.ovsdb.bridge_settings import DISABLED_FEATURES, MAC_AGEING, OPENFLOW, bridge_config
 from vswitchctl.drivers.ovsdb.commands import ChangeCommand, RowIndex
-from vswitchctl.drivers.ovsdb.port_qos import mark
+from vswitchctl.drivers.ovsdb.port_qos import row_owner
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, carries_bond, carries_tunnels
 
@@ -21,7 +21,7 @@ class DeleteBridgeCommand(ChangeCommand):
         self.require_owned(row, f"bridge '{name}'")
         row.verify("ports")
         ports = [(port, port_row) for port, (port_row, bridge) in rows.ports.items() if bridge is row]
-        foreign = sorted(port for port, port_row in ports if port != name and mark(port_row) is None)
+        foreign = sorted(port for port, port_row in ports if port != name and row_owner(port_row) is None)
         if foreign:
             raise Conflict(
                 (

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Iterator
 from typing import Any, Final
 
-from vswitchctl.drivers.ovsdb.port_qos import only
+from vswitchctl.drivers.ovsdb.port_qos import optional_value
 from vswitchctl.model.state.resources import Owner, carries_bond, carries_tunnels
 
 DISABLED_FEATURES: Final = ("stp_enable", "rstp_enable", "mcast_snooping_enable")
@@ -44,7 +44,7 @@ vswitchctl manages the key only on bridges that hold a bond.
 
 def bridge_drift(row: Any, owner: Owner, name: str) -> Iterator[str]:
     """Describe each managed setting of a bridge that has the wrong value."""
-    fail_mode = only(row.fail_mode)
+    fail_mode = optional_value(row.fail_mode)
     if fail_mode != "secure":
         yield f"fail_mode={fail_mode or ''}"
     if len(row.controller) > 1:

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.observed_state import Snapshot
-from vswitchctl.drivers.ovsdb.ofports import Numbering
-from vswitchctl.drivers.ovsdb.port_qos import QosWriter, mark
+from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
+from vswitchctl.drivers.ovsdb.port_qos import QosWriter, row_owner
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.errors import Conflict, VswitchctlError
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
@@ -31,7 +31,7 @@ class RowIndex:
             change.key for change in changes if change.kind is Kind.BRIDGE and change.action is Action.REMOVE
         }
         self.qos = QosWriter(txn, tables, snapshot.marked_qos)
-        self.numbering = Numbering(snapshot.observed.ofports)
+        self.numbering = OfportAllocator(snapshot.observed.ofports)
 
     def insert(self, table: str, **columns: Any) -> Any:
         """Add a row to the transaction. A column of the new row can be read only after it has been set."""
@@ -101,7 +101,7 @@ class ChangeCommand(Command):
         The row may already have the new owner if the transaction is being retried.
         """
         row.verify("external_ids")
-        owner = mark(row)
+        owner = row_owner(row)
         if owner is None:
             raise not_managed(description)
         if owner not in {

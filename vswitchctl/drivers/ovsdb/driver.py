@@ -14,8 +14,8 @@ from vswitchctl.drivers.ovsdb.commands import (
     IndexRowsCommand,
     root_row,
 )
-from vswitchctl.drivers.ovsdb.observed_state import RowReader, Snapshot, of_topologies
-from vswitchctl.drivers.ovsdb.ofports import Numbering
+from vswitchctl.drivers.ovsdb.observed_state import RowReader, Snapshot, restrict_to_topologies
+from vswitchctl.drivers.ovsdb.ofports import OfportAllocator
 from vswitchctl.drivers.ovsdb.port_commands import (
     ClearQueuesCommand,
     DeletePortCommand,
@@ -87,7 +87,7 @@ class OvsdbDriver:
         pki_dir: Path | None = None,
     ) -> None:
         self._topologies = topologies
-        self._ours = Latest(of_topologies)
+        self._filter_topologies = Latest(restrict_to_topologies)
         self._same_names = Steady[frozenset[str]]()
         self._on_transaction = on_transaction or (lambda seconds, done: None)
         self._reader = RowReader()
@@ -103,10 +103,10 @@ class OvsdbDriver:
 
         If nothing has changed, the result is the same object as in the previous call.
         """
-        observed = self._current().observed
+        observed = self._current_snapshot().observed
         if self._topologies is None:
             return observed
-        return self._ours(observed, self._same_names(frozenset(self._topologies)))
+        return self._filter_topologies(observed, self._same_names(frozenset(self._topologies)))
 
     @property
     def connected(self) -> bool:
@@ -119,14 +119,14 @@ class OvsdbDriver:
 
         The version is empty if ovs-vswitchd has never run.
         """
-        return self._current().version
+        return self._current_snapshot().version
 
     def system_datapath(self) -> bool:
         """Infer from its existing bridges whether a remote switch uses the kernel datapath.
 
         Raises Unreachable.
         """
-        return self._current().system_datapath
+        return self._current_snapshot().system_datapath
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
         """Apply changes to bridges and ports, and return a failure for each refused change.
@@ -141,7 +141,7 @@ class OvsdbDriver:
         if failures:
             failed_ids = {id(failure.change) for failure in failures}
             changes = [change for change in changes if id(change) not in failed_ids]
-        pending = [_in_order(changes)] if changes else []
+        pending = [_sort_changes(changes)] if changes else []
         while pending:
             batch = pending.pop()
             refused, refusal = self._transact(batch)
@@ -152,7 +152,7 @@ class OvsdbDriver:
             failures += refused
             if refusal is not None:
                 refused_ids = {id(failure.change) for failure in refused}
-                reason = _reason(refusal)
+                reason = _describe_refusal(refusal)
                 failures += [Failure(change, reason) for change in batch if id(change) not in refused_ids]
             if progress is not None:
                 progress(len(batch))
@@ -165,7 +165,7 @@ class OvsdbDriver:
         explains why this separate step is needed.
         """
         port_changes = [
-            change for change in changes if change.kind is Kind.PORT and _may_leave_queues(change)
+            change for change in changes if change.kind is Kind.PORT and _must_clear_queues(change)
         ]
         if not port_changes:
             return []
@@ -195,11 +195,11 @@ class OvsdbDriver:
         A port that already exists on another bridge is omitted. ovs-vswitchd assigns a different number if
         the requested number is in use by then.
         """
-        snapshot = self._current()
-        numbering = Numbering(snapshot.observed.ofports)
+        snapshot = self._current_snapshot()
+        numbering = OfportAllocator(snapshot.observed.ofports)
         new = (
             change
-            for change in _in_order(changes)
+            for change in _sort_changes(changes)
             if change.kind is Kind.PORT and change.action is Action.ADD
         )
         return {
@@ -220,15 +220,15 @@ class OvsdbDriver:
         deadline = time.monotonic() + timeout
         while True:
             seqno, applied = self._progress()
-            if applied and self._settled(keys):
+            if applied and self._have_ofports_or_errors(keys):
                 break
             if not self._database.wait_past(seqno, deadline):
                 break
-        ofports = self._current().observed.ofports
+        ofports = self._current_snapshot().observed.ofports
         return {key: ofports[key] for key in keys if key in ofports}
 
-    def _settled(self, keys: Collection[PortKey]) -> bool:
-        observed = self._current().observed
+    def _have_ofports_or_errors(self, keys: Collection[PortKey]) -> bool:
+        observed = self._current_snapshot().observed
         ofports, errors, ports = observed.ofports, observed.errors, observed.owned.ports
         return all(key in ofports or key in errors or key not in ports for key in keys)
 
@@ -278,7 +278,7 @@ class OvsdbDriver:
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
-    def _current(self) -> Snapshot:
+    def _current_snapshot(self) -> Snapshot:
         self._database.require_contact()
         snapshot = self._snapshot
         if snapshot is not None and snapshot.seqno == self._database.seqno:
@@ -330,7 +330,7 @@ class OvsdbDriver:
         return None
 
 
-def _may_leave_queues(change: Change) -> bool:
+def _must_clear_queues(change: Change) -> bool:
     """Return whether Open vSwitch has to delete the queues of a port's device before this change.
 
     That is the case if the port needs no queues but may have some. It is also the case if the port's QoS was
@@ -344,12 +344,12 @@ def _may_leave_queues(change: Change) -> bool:
     return changed and (wanted is None or wanted.queues is None)
 
 
-def _in_order(changes: Sequence[Change]) -> list[Change]:
+def _sort_changes(changes: Sequence[Change]) -> list[Change]:
     """Sort the changes into the order in which a transaction writes them."""
     return sorted(changes, key=lambda change: _ORDER.index(_COMMANDS[change.action, change.kind]))
 
 
-def _reason(refusal: TransactionRefused) -> str:
+def _describe_refusal(refusal: TransactionRefused) -> str:
     """Describe the database's error in one line."""
     reason = f"{refusal.error}: {refusal.details}" if refusal.details else refusal.error
     return f"Open vSwitch's database refused the change: {reason}"

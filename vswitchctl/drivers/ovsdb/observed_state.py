@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from uuid import UUID
 
-from vswitchctl.drivers.ovsdb.bonds import bond_state, parse_bond, without_link
+from vswitchctl.drivers.ovsdb.bonds import bond_state, link_down_status, parse_bond
 from vswitchctl.drivers.ovsdb.bridge_settings import MAC_AGEING, bridge_drift
-from vswitchctl.drivers.ovsdb.port_qos import mark, only, parse_queues, qos_drift
+from vswitchctl.drivers.ovsdb.port_qos import optional_value, parse_queues, qos_drift, row_owner
 from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
     BFD,
     HEARTBEAT,
@@ -18,7 +18,7 @@ from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import (
     port_options,
     tunnel_down,
 )
-from vswitchctl.drivers.ovsdb.vifs import parse_vif, vlan_words
+from vswitchctl.drivers.ovsdb.vifs import format_vlan_settings, parse_vif
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.resources import (
     Foreign,
@@ -40,7 +40,7 @@ class PortRow:
     - `spec` is None if vswitchctl does not manage the port.
     - `interfaces` holds the names of the port's interfaces.
     - `foreign_qos` is the type of the port's QoS row, if another program created that row.
-    - `vlan` holds the VLAN settings of an unmanaged port, in the format of `vlan_words`.
+    - `vlan` holds the VLAN settings of an unmanaged port, in the format of `format_vlan_settings`.
     - `down` is the link status, in the encoding of `ObservedOvs.down`.
     - `heard` holds the IDs of the peers whose CFM heartbeats arrive, or None if the port does not use CFM.
     """
@@ -93,7 +93,7 @@ class Snapshot:
 
 
 def _parse_bridge(row: Any) -> BridgeRow:
-    name, owner = row.name, mark(row)
+    name, owner = row.name, row_owner(row)
     if owner is None:
         return BridgeRow(name, None)
     drift = ", ".join(bridge_drift(row, owner, name))
@@ -105,11 +105,11 @@ def _parse_bridge(row: Any) -> BridgeRow:
 
 
 def _port_drift(row: Any, interfaces: list[Any], spec: OvsPortSpec) -> Iterator[str]:
-    if vlan := vlan_words(row):
+    if vlan := format_vlan_settings(row):
         yield vlan
     if spec.bond is None and [interface.name for interface in interfaces] != [row.name]:
         yield f"interfaces={','.join(sorted(interface.name for interface in interfaces))}"
-    elif any(mark(interface) != spec.owner for interface in interfaces):
+    elif any(row_owner(interface) != spec.owner for interface in interfaces):
         yield "the interface has the wrong owner in external_ids:vswitchctl"
     yield from qos_drift(row, interfaces[0], spec.owner)
     options, expected = interfaces[0].options, port_options(spec)
@@ -131,12 +131,14 @@ def _printable(text: str) -> str:
 
 def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
     first = interfaces[0]
-    ofport = max((only(interface.ofport) or 0 for interface in interfaces), default=0)
-    error = "; ".join(filter(None, (_printable(only(interface.error) or "") for interface in interfaces)))
+    ofport = max((optional_value(interface.ofport) or 0 for interface in interfaces), default=0)
+    error = "; ".join(
+        filter(None, (_printable(optional_value(interface.error) or "") for interface in interfaces))
+    )
     spec = None
-    owner, vlan = mark(row), ""
+    owner, vlan = row_owner(row), ""
     if owner is None:
-        vlan = vlan_words(row)
+        vlan = format_vlan_settings(row)
     else:
         options = first.options
         spec = OvsPortSpec(
@@ -144,25 +146,25 @@ def _parse_port(row: Any, interfaces: list[Any]) -> PortRow:
             vif=parse_vif(first.external_ids),
             tunnel=parse_tunnel(options),
             queues=parse_queues(row, owner),
-            heartbeat=only(first.cfm_mpid),
+            heartbeat=optional_value(first.cfm_mpid),
             bond=parse_bond(row, interfaces),
         )
         if drift := ", ".join(_port_drift(row, interfaces, spec)):
             spec = replace(spec, drift=drift)
     names = tuple(interface.name for interface in interfaces)
-    qos = only(row.qos)
-    foreign_qos = qos.type if qos is not None and mark(qos) is None else None
+    qos = optional_value(row.qos)
+    foreign_qos = qos.type if qos is not None and row_owner(qos) is None else None
     number = ofport if ofport > 0 else None
     bond = None if spec is None or spec.bond is None else bond_state(row, interfaces, spec.bond)
     heard = frozenset(first.cfm_remote_mpids) if first.cfm_mpid else None
     down = tunnel_down(first.bfd_status)
     if spec is not None and not spec.type and spec.vif is None:
-        down = without_link(interfaces)
+        down = link_down_status(interfaces)
     return PortRow(row.name, spec, number, error, names, foreign_qos, vlan, down, heard, bond)
 
 
 @dataclass(slots=True)
-class _Draft:
+class _SnapshotBuilder:
     """Collects parsed bridges and ports while a `Snapshot` is being built."""
 
     state: OvsState = field(default_factory=OvsState)
@@ -239,7 +241,7 @@ class RowReader:
 
     def snapshot(self, tables: Any, seqno: int) -> Snapshot:
         """Build a snapshot of the replica's current state."""
-        draft = _Draft()
+        draft = _SnapshotBuilder()
         for row in tables["Bridge"].rows.values():
             bridge = self._bridges.get(row.uuid)
             if bridge is None:
@@ -253,15 +255,15 @@ class RowReader:
         root = next(iter(tables["Open_vSwitch"].rows.values()), None)
         return Snapshot(
             seqno=seqno,
-            observed=_observed(draft, frozenset(root.datapath_types if root else ())),
-            version=(only(root.ovs_version) or "") if root else "",
+            observed=_build_observed_state(draft, frozenset(root.datapath_types if root else ())),
+            version=(optional_value(root.ovs_version) or "") if root else "",
             bridges=draft.bridges,
             ports=draft.ports,
             interfaces=frozenset(draft.interfaces),
             marked_qos={
-                owner: row for row in tables["QoS"].rows.values() if (owner := mark(row)) is not None
+                owner: row for row in tables["QoS"].rows.values() if (owner := row_owner(row)) is not None
             },
-            system_datapath=_runs_on_kernel(tables["Bridge"].rows.values()),
+            system_datapath=_uses_kernel_datapath(tables["Bridge"].rows.values()),
         )
 
     def _parse(self, row: Any) -> PortRow | None:
@@ -277,7 +279,7 @@ class RowReader:
         return port
 
 
-def _runs_on_kernel(bridges: Iterable[Any]) -> bool:
+def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     """Infer from the existing bridges whether the switch uses the kernel datapath.
 
     The result is True if there are no bridges. The bridges of vswitchctl take precedence, because other
@@ -286,14 +288,14 @@ def _runs_on_kernel(bridges: Iterable[Any]) -> bool:
     start.
     """
     kinds = [
-        (mark(row) is None, row.datapath_type == "netdev")
+        (row_owner(row) is None, row.datapath_type == "netdev")
         for row in bridges
-        if mark(row) is not None or row.datapath_id
+        if row_owner(row) is not None or row.datapath_id
     ]
     return not min(kinds, default=(True, False))[1]
 
 
-def _observed(draft: _Draft, datapath_types: frozenset[str]) -> ObservedOvs:
+def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str]) -> ObservedOvs:
     return ObservedOvs(
         owned=draft.state,
         ofports=draft.ofports,
@@ -308,7 +310,7 @@ def _observed(draft: _Draft, datapath_types: frozenset[str]) -> ObservedOvs:
     )
 
 
-def of_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
+def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
     """Return a copy of the state in which only the given topologies' objects count as managed."""
     bridges = {
         name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies

@@ -8,7 +8,7 @@ from typing import Final
 
 from vswitchctl.model.state.resources import Owner, PortKey
 
-MOST: Final = 0xDFFF
+MAX_OFPORT: Final = 0xDFFF
 """This is the highest OpenFlow port number that a new port requests.
 
 `ofport_request` allows up to 65,279 (ovs-vswitchd.conf.db(5)), but a plan uses the higher numbers as
@@ -16,7 +16,7 @@ placeholders for ports that do not exist yet.
 """
 
 
-class Numbering:
+class OfportAllocator:
     """Allocates OpenFlow port numbers for the new ports of one transaction.
 
     `ofports` holds the numbers that are already in use. Each new number is derived from a hash of the port's
@@ -26,16 +26,16 @@ class Numbering:
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:
         self._ofports = ofports
-        self._taken: dict[str, set[int]] = {}
+        self._used_numbers: dict[str, set[int]] = {}
 
     def give(self, key: PortKey, owner: Owner) -> int:
-        used = self._taken.get(key.bridge)
+        used = self._used_numbers.get(key.bridge)
         if used is None:
             numbers = (number for port, number in self._ofports.items() if port.bridge == key.bridge)
-            used = self._taken[key.bridge] = set(numbers)
+            used = self._used_numbers[key.bridge] = set(numbers)
         digest = hashlib.blake2b(owner.text.encode(), digest_size=4).digest()
-        number = int.from_bytes(digest, "big") % MOST + 1
+        number = int.from_bytes(digest, "big") % MAX_OFPORT + 1
         while number in used:
-            number = number % MOST + 1
+            number = number % MAX_OFPORT + 1
         used.add(number)
         return number

@@ -17,7 +17,7 @@ UNIT_DIRECTORIES: Final = ("/etc/systemd/system", "/usr/lib/systemd/system", "/l
 """Administrators and packages install units in these directories (systemd.unit(5), "Unit File Load Path")."""
 
 
-SYSTEM: Final = ("/run/openvswitch", "/var/run/openvswitch")
+SYSTEM_RUN_DIRECTORIES: Final = ("/run/openvswitch", "/var/run/openvswitch")
 """A distribution's Open vSwitch package creates its sockets in these directories."""
 
 
@@ -25,7 +25,7 @@ def start_remedy(remote: str) -> str:
     """Return advice for an error message on how to start the Open vSwitch at `remote`."""
     units = [unit for unit in UNITS if any(Path(directory, unit).exists() for directory in UNIT_DIRECTORIES)]
     service = f"sudo systemctl start {units[0].removesuffix('.service')}" if units else ""
-    if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM:
+    if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM_RUN_DIRECTORIES:
         return f"start Open vSwitch: {service or 'sudo /usr/share/openvswitch/scripts/ovs-ctl start'}"
     if service:
         return (
@@ -34,7 +34,7 @@ def start_remedy(remote: str) -> str:
     return "start Open vSwitch: sudo vswitchctl up"
 
 
-class OvsPlace:
+class OvsLocator:
     """Finds the running Open vSwitch, and provides settings that point to its sockets.
 
     The search is repeated until a database responds, so the daemon may start before Open vSwitch. After that,

@@ -13,10 +13,10 @@ from vswitchctl.drivers.ovsdb.commands import (
     interface_names,
     not_managed,
 )
-from vswitchctl.drivers.ovsdb.port_qos import holds_queues, mark, only
+from vswitchctl.drivers.ovsdb.port_qos import holds_queues, optional_value, row_owner
 from vswitchctl.drivers.ovsdb.transaction import Command
 from vswitchctl.drivers.ovsdb.tunnel_bfd_cfm_settings import BFD, HEARTBEAT, port_options
-from vswitchctl.drivers.ovsdb.vifs import adopt, give_back, set_vif
+from vswitchctl.drivers.ovsdb.vifs import adopt_libvirt_port, restore_libvirt_port, set_vif
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 
@@ -34,7 +34,7 @@ class DeletePortCommand(ChangeCommand):
             for name, bridge_row in rows.bridges.items()
             if name not in rows.bridges_to_delete
         }
-        former_bridge = give_back(row, bridge, remaining)
+        former_bridge = restore_libvirt_port(row, bridge, remaining)
         if former_bridge is not None:
             rows.ports[key.name] = (row, former_bridge)
             return
@@ -51,9 +51,9 @@ class SetPortCommand(ChangeCommand):
             _insert_port(rows, key, spec)
             return
         row, bridge = rows.ports[key.name]
-        if spec.vif is not None and mark(row) is None and key.bridge in rows.bridges:
+        if spec.vif is not None and row_owner(row) is None and key.bridge in rows.bridges:
             _require_own_qos(row, spec)  # A later refusal would not undo the move.
-            adopt(row, spec, bridge, rows.bridges[key.bridge])
+            adopt_libvirt_port(row, spec, bridge, rows.bridges[key.bridge])
             bridge = rows.bridges[key.bridge]
             rows.ports[key.name] = (row, bridge)
         else:
@@ -114,7 +114,7 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
     bridge = rows.bridges.get(key.bridge)
     if bridge is None:
         raise Conflict(f"bridge '{key.bridge}' does not exist", "see the error of that bridge for the cause")
-    if mark(bridge) is None:
+    if row_owner(bridge) is None:
         raise not_managed(f"bridge '{key.bridge}'")
     for name in {key.name, *interface_names(key, spec)}:
         rows.require_free(name)
@@ -135,8 +135,8 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
 
 def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
     """Raise Conflict if a port needs queues, but another program owns the port's only QoS row."""
-    qos = only(row.qos)
-    if spec.queues is not None and qos is not None and mark(qos) is None:
+    qos = optional_value(row.qos)
+    if spec.queues is not None and qos is not None and row_owner(qos) is None:
         raise Conflict(
             (
                 f"port '{row.name}' has a QoS record ({qos.type or 'no type'}) that vswitchctl did not "

@@ -12,13 +12,13 @@ from typing import Any, Final
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, Owner, parse_owner
 
-KEEP_TC: Final = "linux-noop"
+NOOP_QOS_TYPE: Final = "linux-noop"
 """This QoS type makes Open vSwitch leave the tc settings of a port's device unchanged.
 
 Without this type, Open vSwitch deletes the device's qdisc when it opens the port.
 """
 
-SHAPED: Final = "linux-htb"
+HTB_QOS_TYPE: Final = "linux-htb"
 """A port with queues has this QoS type. Queue N becomes class 1:N+1 of tc-htb(8)."""
 
 NO_QOS: Final = "no qos"
@@ -27,12 +27,12 @@ NO_QOS: Final = "no qos"
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
-def mark(row: Any) -> Owner | None:
+def row_owner(row: Any) -> Owner | None:
     """Return the owner stored in a row's external_ids, or None if vswitchctl does not manage the row."""
     return parse_owner(row.external_ids.get(OWNER_KEY, ""))
 
 
-def only(values: list[Any]) -> Any:
+def optional_value(values: list[Any]) -> Any:
     """Return the value of an optional column, or None if the column is empty."""
     return values[0] if values else None
 
@@ -52,8 +52,8 @@ def queue_config(guarantee: Guarantee) -> dict[str, str]:
 
 def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
     """Return the queues of a managed port, or None if it has no queues or their rows were altered."""
-    qos = only(row.qos)
-    if qos is None or mark(qos) != owner or qos.type != SHAPED:
+    qos = optional_value(row.qos)
+    if qos is None or row_owner(qos) != owner or qos.type != HTB_QOS_TYPE:
         return None
     try:
         spec = QueuesSpec(
@@ -61,15 +61,15 @@ def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
             tuple(
                 Guarantee(number, int(queue.other_config[MIN_RATE]), mark_of_queue)
                 for number, queue in sorted(qos.queues.items())
-                if (mark_of_queue := mark(queue)) is not None
+                if (mark_of_queue := row_owner(queue)) is not None
             ),
         )
     except (KeyError, ValueError):
         return None
-    return spec if _is_whole(qos, spec) else None
+    return spec if _matches_spec(qos, spec) else None
 
 
-def _is_whole(qos: Any, spec: QueuesSpec) -> bool:
+def _matches_spec(qos: Any, spec: QueuesSpec) -> bool:
     """Return whether the QoS row and its Queue rows match `spec` exactly."""
     return (
         qos.other_config == qos_config(spec)
@@ -80,16 +80,16 @@ def _is_whole(qos: Any, spec: QueuesSpec) -> bool:
 
 def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
     """Describe what is wrong with a managed port's QoS row. Another program's QoS row is accepted."""
-    qos = only(row.qos)
+    qos = optional_value(row.qos)
     if interface.type:
-        if qos is not None and mark(qos) is not None:
+        if qos is not None and row_owner(qos) is not None:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
     # A linux-noop row belongs to the bridge, even if the bridge has the same owner as the port.
-    elif mark(qos) is None or qos.type == KEEP_TC:
+    elif row_owner(qos) is None or qos.type == NOOP_QOS_TYPE:
         return
-    elif mark(qos) != owner:
+    elif row_owner(qos) != owner:
         yield f"qos:type={qos.type}"
     elif parse_queues(row, owner) is None:
         yield "queues altered"
@@ -102,10 +102,10 @@ def holds_queues(row: Any) -> bool:
     (netdev_linux_set_qos) or removing the port leaves the queues in place, so an uplink would keep an
     obsolete rate limit.
     """
-    qos = only(row.qos)
-    if mark(row) is None or row.interfaces[0].type:
+    qos = optional_value(row.qos)
+    if row_owner(row) is None or row.interfaces[0].type:
         return False
-    return qos is None or (mark(qos) is not None and qos.type != KEEP_TC)
+    return qos is None or (row_owner(qos) is not None and qos.type != NOOP_QOS_TYPE)
 
 
 class QosWriter:
@@ -122,17 +122,17 @@ class QosWriter:
 
         A kernel device gets linux-htb if it has queues, and linux-noop otherwise. Other ports get no QoS row.
         """
-        qos, owner = only(row.qos), mark(bridge)
-        if (qos is not None and mark(qos) is None) or owner is None:
+        qos, owner = optional_value(row.qos), row_owner(bridge)
+        if (qos is not None and row_owner(qos) is None) or owner is None:
             return
         if spec.type:
             row.qos = []
         elif spec.queues is None:
-            row.qos = [self._row(owner, KEEP_TC)]
+            row.qos = [self._ensure_qos_row(owner, NOOP_QOS_TYPE)]
         else:
-            row.qos = [self._shaped(spec.owner, spec.queues)]
+            row.qos = [self._ensure_htb_row(spec.owner, spec.queues)]
 
-    def _row(self, owner: Owner, kind: str) -> Any:
+    def _ensure_qos_row(self, owner: Owner, kind: str) -> Any:
         if owner not in self._marked:
             new_row = self._marked[owner] = self._transaction.insert(self._tables["QoS"])
             new_row.type, new_row.external_ids = kind, {OWNER_KEY: owner.text}
@@ -142,12 +142,12 @@ class QosWriter:
             marked_row.type = kind
         return marked_row
 
-    def _shaped(self, owner: Owner, spec: QueuesSpec) -> Any:
+    def _ensure_htb_row(self, owner: Owner, spec: QueuesSpec) -> Any:
         """Create or update a port's linux-htb QoS row and its queues, and return the QoS row.
 
         Only differences are written, so changing one rate updates only one row.
         """
-        qos = self._row(owner, SHAPED)
+        qos = self._ensure_qos_row(owner, HTB_QOS_TYPE)
         if qos.other_config != qos_config(spec):
             qos.other_config = qos_config(spec)
         former_queues = dict(qos.queues)
@@ -157,14 +157,14 @@ class QosWriter:
         }
         if former_queues or len(queues) != len(qos.queues):
             qos.queues = queues
-        _delete_ours(former_queues.values())
+        _delete_managed_queues(former_queues.values())
         return qos
 
     def _queue(self, row: Any, wanted: Guarantee) -> Any:
-        if row is None or mark(row) is None:
+        if row is None or row_owner(row) is None:
             row = self._transaction.insert(self._tables["Queue"])
             row.external_ids, row.other_config = {}, {}
-        if mark(row) != wanted.owner:
+        if row_owner(row) != wanted.owner:
             row.external_ids = {**row.external_ids, OWNER_KEY: wanted.owner.text}
         if row.other_config != queue_config(wanted):
             row.other_config = queue_config(wanted)
@@ -175,7 +175,7 @@ class QosWriter:
 
         OVSDB does not garbage-collect the QoS table.
         """
-        idle = self._marked.keys() - {mark(row) for row in bridges}
+        idle = self._marked.keys() - {row_owner(row) for row in bridges}
         if not idle:
             return
         used = {qos.uuid for port in ports for qos in port.qos}
@@ -184,10 +184,10 @@ class QosWriter:
             if row.uuid not in used:
                 queues = list(row.queues.values())
                 row.delete()
-                _delete_ours(queues)
+                _delete_managed_queues(queues)
 
 
-def _delete_ours(queues: Collection[Any]) -> None:
+def _delete_managed_queues(queues: Collection[Any]) -> None:
     for queue in queues:
-        if mark(queue) is not None:
+        if row_owner(queue) is not None:
             queue.delete()

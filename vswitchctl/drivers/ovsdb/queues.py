@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from vswitchctl.drivers.ovsdb.select import Row, many, select
+from vswitchctl.drivers.ovsdb.select import Row, as_list, select
 from vswitchctl.model.state.resources import OWNER_KEY, PortKey, PortQueue, parse_owner
 
 COLUMNS = {
@@ -25,15 +25,15 @@ def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
         queue
         for bridge in tables["Bridge"]
         if bridge["name"] in bridges
-        for port in many(bridge["ports"])
+        for port in as_list(bridge["ports"])
         if port in ports
-        for qos_id in many(ports[port]["qos"])
+        for qos_id in as_list(ports[port]["qos"])
         if qos_id in qos
-        for queue in _of(PortKey(bridge["name"], ports[port]["name"]), qos[qos_id], queues)
+        for queue in _port_queues(PortKey(bridge["name"], ports[port]["name"]), qos[qos_id], queues)
     )
 
 
-def _of(port: PortKey, qos: Row, queues: dict[str, Row]) -> Iterator[PortQueue]:
+def _port_queues(port: PortKey, qos: Row, queues: dict[str, Row]) -> Iterator[PortQueue]:
     is_owned = parse_owner(qos["external_ids"].get(OWNER_KEY, "")) is not None
     if qos["other_config"] or not qos["queues"]:
         yield PortQueue(port, qos["type"], is_owned, None, qos["other_config"])

@@ -21,7 +21,7 @@ def _map(key: str, value: object) -> dict[str, Any]:
     return {"type": {"key": key, "value": value, "min": 0, "max": "unlimited"}}
 
 
-def _all(kind: dict[str, Any], *columns: str) -> dict[str, Any]:
+def _columns_of_type(kind: dict[str, Any], *columns: str) -> dict[str, Any]:
     return dict.fromkeys(columns, kind)
 
 
@@ -30,17 +30,17 @@ SCHEMA: Final[dict[str, Any]] = {
     "tables": {
         "Open_vSwitch": {
             "bridges": _references("Bridge"),
-            **_all({"type": "integer"}, "next_cfg", "cur_cfg"),
+            **_columns_of_type({"type": "integer"}, "next_cfg", "cur_cfg"),
             "datapath_types": _set("string"),
             "ovs_version": _OPTIONAL,
         },
         "Bridge": {
-            **_all(_STRING, "name", "datapath_type"),
-            **_all(_OPTIONAL, "datapath_id", "fail_mode"),
+            **_columns_of_type(_STRING, "name", "datapath_type"),
+            **_columns_of_type(_OPTIONAL, "datapath_id", "fail_mode"),
             "controller": _references("Controller"),
             "protocols": _set("string"),
-            **_all({"type": "boolean"}, "stp_enable", "rstp_enable", "mcast_snooping_enable"),
-            **_all(_MAP, "other_config", "external_ids"),
+            **_columns_of_type({"type": "boolean"}, "stp_enable", "rstp_enable", "mcast_snooping_enable"),
+            **_columns_of_type(_MAP, "other_config", "external_ids"),
             "ports": _references("Port"),
         },
         "Controller": {"target": _STRING},
@@ -49,9 +49,9 @@ SCHEMA: Final[dict[str, Any]] = {
             "interfaces": _references("Interface", 1),
             "tag": _set("integer", 0, 1),
             "trunks": _set("integer", 0, 4096),
-            **_all(_OPTIONAL, "vlan_mode", "bond_mode", "lacp", "bond_active_slave"),
+            **_columns_of_type(_OPTIONAL, "vlan_mode", "bond_mode", "lacp", "bond_active_slave"),
             "qos": _references("QoS", 0, 1),
-            **_all(_MAP, "other_config", "external_ids"),
+            **_columns_of_type(_MAP, "other_config", "external_ids"),
         },
         "QoS": {
             "type": _STRING,
@@ -63,16 +63,16 @@ SCHEMA: Final[dict[str, Any]] = {
                     "max": "unlimited",
                 }
             },
-            **_all(_MAP, "other_config", "external_ids"),
+            **_columns_of_type(_MAP, "other_config", "external_ids"),
         },
-        "Queue": _all(_MAP, "other_config", "external_ids"),
+        "Queue": _columns_of_type(_MAP, "other_config", "external_ids"),
         "Interface": {
-            **_all(_STRING, "name", "type"),
-            **_all(_OPTIONAL, "error", "mac_in_use", "link_state"),
-            **_all(_set("integer", 0, 1), "ofport", "ofport_request", "cfm_mpid"),
+            **_columns_of_type(_STRING, "name", "type"),
+            **_columns_of_type(_OPTIONAL, "error", "mac_in_use", "link_state"),
+            **_columns_of_type(_set("integer", 0, 1), "ofport", "ofport_request", "cfm_mpid"),
             "cfm_remote_mpids": _set("integer"),
             "lacp_current": _set("boolean", 0, 1),
-            **_all(_MAP, "options", "bfd", "bfd_status", "other_config", "external_ids"),
+            **_columns_of_type(_MAP, "options", "bfd", "bfd_status", "other_config", "external_ids"),
         },
     },
 }
@@ -87,7 +87,7 @@ TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
     "tables": {
         "Open_vSwitch": {
             "datapaths": _map("string", {"type": "uuid", "refTable": "Datapath"}),
-            **_all({"type": "integer"}, "next_cfg", "cur_cfg"),
+            **_columns_of_type({"type": "integer"}, "next_cfg", "cur_cfg"),
         },
         "Bridge": {"datapath_type": _STRING},
         "Datapath": {

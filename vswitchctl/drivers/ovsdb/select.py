@@ -10,7 +10,7 @@ from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
 from vswitchctl.errors import Unreachable
 from vswitchctl.time_scale import scaled
 
-SECONDS = scaled(10.0)
+QUERY_TIMEOUT = scaled(10.0)
 """A query fails if the server does not reply within this many seconds."""
 
 Row = Mapping[str, Any]
@@ -18,7 +18,7 @@ Row = Mapping[str, Any]
 
 
 def select(
-    remote: str, database: str, columns: Mapping[str, Sequence[str]], seconds: float = SECONDS
+    remote: str, database: str, columns: Mapping[str, Sequence[str]], seconds: float = QUERY_TIMEOUT
 ) -> dict[str, list[Row]]:
     """Read tables in one transaction, and return the rows of each table. Raises Unreachable.
 
@@ -33,11 +33,11 @@ def select(
     for table, result in zip(columns, results, strict=False):
         if not isinstance(result, dict) or "rows" not in result:
             raise Unreachable(f"the database at {remote} refused a query of table {table}: {result}")
-        rows[table] = [{name: _value(value) for name, value in row.items()} for row in result["rows"]]
+        rows[table] = [{name: _decode_value(value) for name, value in row.items()} for row in result["rows"]]
     return rows
 
 
-class Served(NamedTuple):
+class ServedDatabase(NamedTuple):
     """Describes one server's copy of a database.
 
     `connected` is true if the server accepts writes. `version` is the version of the schema.
@@ -48,16 +48,16 @@ class Served(NamedTuple):
     version: str
 
 
-def find_served(remotes: str, database: str, seconds: float = SECONDS) -> Served:
+def find_served(remotes: str, database: str, seconds: float = QUERY_TIMEOUT) -> ServedDatabase:
     """Return the first server in the comma-separated list `remotes` that accepts writes.
 
     If no server accepts writes, return the first server that replies. Raises Unreachable.
     """
-    candidates: list[Served] = []
+    candidates: list[ServedDatabase] = []
     reasons = []
     for remote in remotes.split(","):
         try:
-            candidates.append(_served(remote, database, seconds))
+            candidates.append(_read_status(remote, database, seconds))
         except Unreachable as error:
             reasons.append(error.message)
         else:
@@ -68,13 +68,13 @@ def find_served(remotes: str, database: str, seconds: float = SECONDS) -> Served
     return candidates[0]
 
 
-def _served(remote: str, database: str, seconds: float) -> Served:
+def _read_status(remote: str, database: str, seconds: float) -> ServedDatabase:
     """Read the status of a database from the built-in `_Server` database (ovsdb-server(5))."""
     rows = select(remote, "_Server", {"Database": ("name", "connected", "schema")}, seconds)["Database"]
     for row in rows:
         if row["name"] == database:
             schema = json.loads(row["schema"]) if row["schema"] else {}
-            return Served(remote, row["connected"], str(schema.get("version", "")))
+            return ServedDatabase(remote, row["connected"], str(schema.get("version", "")))
     raise Unreachable(f"the server at {remote} has no database named {database}")
 
 
@@ -90,18 +90,18 @@ def _call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
         ) from error
 
 
-def _value(value: Any) -> Any:
+def _decode_value(value: Any) -> Any:
     """Convert a value from OVSDB's JSON encoding (RFC 7047 section 5.1) to a Python value."""
     if not isinstance(value, list) or len(value) != 2:
         return value
     kind, content = value
     if kind == "set":
-        return [_value(item) for item in content]
+        return [_decode_value(item) for item in content]
     if kind == "map":
-        return {_value(key): _value(item) for key, item in content}
+        return {_decode_value(key): _decode_value(item) for key, item in content}
     return content
 
 
-def many(value: Any) -> list[Any]:
+def as_list(value: Any) -> list[Any]:
     """Return the values of a set column as a list. RFC 7047 encodes a one-element set as a scalar."""
     return value if isinstance(value, list) else [value]

@@ -23,7 +23,7 @@ from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-CONTACT_SECONDS: Final = scaled(5.0)
+CONNECT_TIMEOUT: Final = scaled(5.0)
 """`SwitchDatabase.require_contact` waits at most this many seconds for a connection."""
 
 MAX_BYTES: Final = 64 * 2**20
@@ -32,7 +32,7 @@ MAX_BYTES: Final = 64 * 2**20
 For comparison, the rows of 10,000 ports take 15 MB.
 """
 
-HOSTILE = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
+PROTOCOL_ERRORS = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
 """The library `ovs` raises these exceptions if a message is valid JSON but violates the OVSDB protocol."""
 
 
@@ -67,7 +67,7 @@ class _Idl(ReplicaIdl):
     def run(self) -> bool:
         try:
             return super().run()
-        except HOSTILE as error:
+        except PROTOCOL_ERRORS as error:
             name = self._session.get_name()
             LOG.warning(
                 "the server at %s violates the OVSDB protocol: %s: %s", name, type(error).__name__, error
@@ -112,7 +112,7 @@ class SwitchDatabase(Client):
         self._locate: Callable[[], str] = remote if callable(remote) else lambda: remote
         self._on_change = on_change
         self._seen = 0, False
-        self._first_contact_until = time.monotonic() + CONTACT_SECONDS
+        self._first_contact_until = time.monotonic() + CONNECT_TIMEOUT
         super().__init__(_Idl(self._locate, on_row, identity, schema), timeout, "Open vSwitch's database")
         self.start()
 
@@ -141,7 +141,7 @@ class SwitchDatabase(Client):
             return
         remote = self.remote
         if remote.startswith(UNIX):
-            timeout = CONTACT_SECONDS if answers(Path(remote.removeprefix(UNIX))) else 0.0
+            timeout = CONNECT_TIMEOUT if answers(Path(remote.removeprefix(UNIX))) else 0.0
         else:
             timeout = self._first_contact_until - time.monotonic()
         with self.updated:

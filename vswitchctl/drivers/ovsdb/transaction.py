@@ -17,7 +17,7 @@ from vswitchctl.drivers.ovsdb.client import Client
 from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.time_scale import scaled
 
-SERVERS_TRIED: Final = 3
+MAX_SERVERS_TRIED: Final = 3
 """A transaction tries this many servers of a cluster before its deadline. A relay (ovsdb(7)) that has lost
 its source accepts transactions for another 30 seconds, but does not reply to them."""
 
@@ -137,7 +137,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             txn.commit()
             # Free the request's memory now. For a large topology, the reply is as large as the request.
             txn._operations = []
-        next_server_time = time.monotonic() + self.timeout / SERVERS_TRIED
+        next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
             self._wait_for_server(MAYBE_STORED, until=next_server_time)
             if time.monotonic() >= next_server_time:

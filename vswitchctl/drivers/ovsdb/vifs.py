@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from vswitchctl.drivers.ovsdb.port_qos import mark, only
+from vswitchctl.drivers.ovsdb.port_qos import optional_value, row_owner
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
@@ -42,7 +42,7 @@ def parse_vif(ids: Mapping[str, str]) -> VifMarks | None:
     return VifMarks(iface_id, mac, vm_id, ids[DOMAIN_KEY], ids.get(FORMER_KEY, ""))
 
 
-def vlan_words(row: Any) -> str:
+def format_vlan_settings(row: Any) -> str:
     """Format a port's VLAN settings as text, such as 'tag=5 vlan_mode=access'. The text may be empty."""
     words = [f"tag={row.tag[0]}"] if row.tag else []
     words += [f"trunks={','.join(map(str, sorted(row.trunks)))}"] if row.trunks else []
@@ -60,7 +60,7 @@ def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
     return {**other_ids, OWNER_KEY: spec.owner.text, **(vif_ids(spec.vif) if spec.vif is not None else {})}
 
 
-def adopt(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
+def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
     """Move the port that libvirt created for a VM from `bridge` to the bridge `ours`.
 
     Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have just changed.
@@ -74,7 +74,7 @@ def adopt(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
         )
     for column in ("tag", "trunks", "vlan_mode"):
         row.verify(column)
-    if vlan_words(row) != spec.vif.former.partition(" ")[2]:
+    if format_vlan_settings(row) != spec.vif.former.partition(" ")[2]:
         raise Conflict(
             f"the VLAN of port '{row.name}' changed while the daemon was taking over the port",
             "wait for the daemon to try again",
@@ -84,7 +84,7 @@ def adopt(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
         ours.addvalue("ports", row)
 
 
-def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
+def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
     """Restore a port that libvirt created to its original bridge and VLAN, and return that bridge.
 
     Return None if the caller must delete the port instead. That is the case if libvirt did not create the
@@ -93,15 +93,15 @@ def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
     (interface, *_) = row.interfaces
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")
     former_bridge = bridges.get(name)
-    if former_bridge is None or only(interface.error):
+    if former_bridge is None or optional_value(interface.error):
         return None
     for marked_row in (row, interface):
         managed_keys = (OWNER_KEY, DOMAIN_KEY, FORMER_KEY)
         marked_row.external_ids = {
             key: value for key, value in marked_row.external_ids.items() if key not in managed_keys
         }
-    qos = only(row.qos)
-    if qos is not None and mark(qos) is not None:
+    qos = optional_value(row.qos)
+    if qos is not None and row_owner(qos) is not None:
         row.qos = []
     _set_vlan(row, dict(word.partition("=")[::2] for word in words))
     if former_bridge is not bridge:
@@ -111,7 +111,10 @@ def give_back(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
 
 
 def _set_vlan(row: Any, words: Mapping[str, str]) -> None:
-    """Restore a port's VLAN settings from the values that `vlan_words` saved. Ignore invalid values."""
+    """Restore a port's VLAN settings from the values that `format_vlan_settings` saved.
+
+    Ignore invalid values.
+    """
     tag, trunks, mode = (words.get(key, "") for key in ("tag", "trunks", "vlan_mode"))
     row.tag = [int(tag)] if tag.isdecimal() else []
     row.trunks = [int(number) for number in trunks.split(",") if number.isdecimal()]

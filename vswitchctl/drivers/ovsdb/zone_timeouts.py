@@ -15,7 +15,7 @@ from typing import Final
 from ovsdbapp.backend.ovs_idl.idlutils import RowNotFound
 
 from vswitchctl.drivers.ovsdb.commands import IncrementNextCfgCommand, root_row
-from vswitchctl.drivers.ovsdb.port_qos import only
+from vswitchctl.drivers.ovsdb.port_qos import optional_value
 from vswitchctl.drivers.ovsdb.replica_schema import TIMEOUTS_SCHEMA
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
@@ -88,7 +88,7 @@ class _Datapath:
         zones = self._row.ct_zones if self._row else {}
         self.own_zones = {zone for zone in zones if MARK in zones[zone].external_ids}
         self.foreign_zones = zones.keys() - self.own_zones
-        policies = {only(zones[zone].timeout_policy) for zone in self.own_zones}
+        policies = {optional_value(zones[zone].timeout_policy) for zone in self.own_zones}
         self._policy = policies.pop() if len(policies) == 1 else None
 
     def has_lost_policy(self) -> bool:

@@ -15,7 +15,7 @@ from vswitchctl.drivers.ovsidl.jsonrpc import Connection
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 
-CONNECT_MS = int(scaled(1000))
+CONNECT_TIMEOUT_MS = int(scaled(1000))
 
 
 class CallFailed(Exception):
@@ -28,19 +28,19 @@ class CallRefused(Exception):
 
 def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
     """Send one JSON-RPC request and return its result. Raises CallFailed and CallRefused."""
-    (result,) = calls(remote, [(method, params)], seconds)
+    (result,) = call_many(remote, [(method, params)], seconds)
     if isinstance(result, CallRefused):
         raise result
     return result
 
 
-def calls(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
+def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
     """Send requests on a new connection, and return a result or a CallRefused for each request.
 
     `remote` is an address such as 'unix:PATH'. All requests are sent before the first reply is read.
     `seconds` is the timeout for each reply, measured from the previous reply. Raises CallFailed.
     """
-    error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_MS)
+    error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_TIMEOUT_MS)
     if error:
         raise CallFailed("the server does not accept connections")
     connection = Connection(stream)
@@ -48,12 +48,12 @@ def calls(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float
         messages = [ovs.jsonrpc.Message.create_request(method, params) for method, params in requests]
         if any(connection.send(request) for request in messages):
             raise CallFailed("the server closed the connection")
-        return [_answer(connection, request, seconds) for request in messages]
+        return [_receive_reply(connection, request, seconds) for request in messages]
     finally:
         connection.close()
 
 
-def _answer(connection: Connection, request: ovs.jsonrpc.Message, seconds: float) -> Any:
+def _receive_reply(connection: Connection, request: ovs.jsonrpc.Message, seconds: float) -> Any:
     """Wait for the reply to a request. Replies arrive in the same order as the requests."""
     deadline = time.monotonic() + seconds
     while True:

@@ -17,7 +17,7 @@ from typing import Any
 
 from ovs import jsonrpc
 
-READ_BYTES = 1 << 18
+MAX_READ_BYTES = 1 << 18
 """One read returns at most this many bytes.
 
 The value is about the buffer size of a Unix socket (net.core.wmem_default).
@@ -64,7 +64,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
     def recv(self) -> tuple[int, Any]:
         """Return (0, message) or (errno, None). The errno is EAGAIN if no message is complete yet."""
         while not self._whole and not self.status:
-            error, data = self.stream.recv(READ_BYTES)
+            error, data = self.stream.recv(MAX_READ_BYTES)
             if error == errno.EAGAIN:
                 return error, None
             if error or not data:
@@ -101,7 +101,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
         try:
             while start < len(text):
                 value, start = _DECODER.raw_decode(text, start)
-                self._whole.append(_message(value))
+                self._whole.append(_parse_message(value))
         except json.JSONDecodeError as error:
             if error.pos < len(text) and not error.msg.startswith("Unterminated string"):
                 self.error(errno.EPROTO)
@@ -114,7 +114,7 @@ _DECODER = json.JSONDecoder()
 _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 
-def _message(value: Any) -> Any:
+def _parse_message(value: Any) -> Any:
     """Convert a JSON value to a JSON-RPC message. Raises ValueError if the value is invalid.
 
     The library `ovs` reports an invalid message by returning the reason as a string.

@@ -23,10 +23,10 @@ LOG = logging.getLogger(__name__)
 
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
 
-LARGE = 1000
+MAX_EAGER_SET_SIZE = 1000
 """A set with more members than this is parsed on first use, not with the rest of its row."""
 
-_INVALID = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+_INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Parsing raises one of these exceptions if a value does not match the type of its column."""
 
 
@@ -67,7 +67,12 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         Large sets occur because the row of a topology refers to all parts of the topology.
         """
         for name, value in received.items():
-            if type(value) is list and len(value) == 2 and type(value[1]) is list and len(value[1]) > LARGE:
+            if (
+                type(value) is list
+                and len(value) == 2
+                and type(value[1]) is list
+                and len(value[1]) > MAX_EAGER_SET_SIZE
+            ):
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
                 self._take(name, value)
@@ -78,7 +83,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         kinds, refused = self._table.kinds, self._table.refused
         try:
             dict.__setitem__(self, name, _received(kinds[name], value))
-        except _INVALID:
+        except _INVALID_VALUE_ERRORS:
             dict.pop(self, name, None)
             column = name if name in kinds else ""
             # Log only one truncated warning per column, because a remote server can send any number of
@@ -93,10 +98,10 @@ class PlainColumns(_Columns):  # type: ignore[misc]
                 )
 
     def __getitem__(self, name: str) -> Datum:
-        return _datum(self._table.columns[name].type, self.plain(name))
+        return _to_datum(self._table.columns[name].type, self.plain(name))
 
     def __setitem__(self, name: str, datum: Datum) -> None:
-        dict.__setitem__(self, name, _plain(datum))
+        dict.__setitem__(self, name, _from_datum(datum))
 
     def get(self, name: str, default: Any = None) -> Any:
         try:
@@ -105,7 +110,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
             return default
 
 
-def _plain(datum: Datum) -> Any:
+def _from_datum(datum: Datum) -> Any:
     kind, values = datum.type, datum.values
     if kind.is_map():
         return {key.value: value.value for key, value in values.items()}
@@ -114,7 +119,7 @@ def _plain(datum: Datum) -> Any:
     return tuple(sorted(atom.value for atom in values))
 
 
-def _datum(kind: Any, value: Any) -> Datum:
+def _to_datum(kind: Any, value: Any) -> Datum:
     key_type = kind.key.type
     if kind.is_map():
         value_type = kind.value.type
@@ -124,14 +129,14 @@ def _datum(kind: Any, value: Any) -> Datum:
     )
 
 
-_OF_TRANSACTIONS = frozenset({"_changes", "_mutations", "_prereqs"})
+_TRANSACTION_ATTRIBUTES = frozenset({"_changes", "_mutations", "_prereqs"})
 """In these attributes of a row, ovs/db/idl.py records what a transaction does to the row.
 
 `_changes` is None if the transaction deletes the row.
 """
 
 
-def _committed(row: Any) -> PlainColumns | None:
+def _committed_columns(row: Any) -> PlainColumns | None:
     """Return the columns of a row, or None if a pending transaction has modified the row."""
     attributes = row.__dict__
     data = attributes["_data"]
@@ -153,9 +158,9 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
 
     def __getattr__(self, name: str) -> Any:
-        if name in _OF_TRANSACTIONS:
+        if name in _TRANSACTION_ATTRIBUTES:
             return self.__dict__.setdefault(name, {})
-        data = _committed(self)
+        data = _committed_columns(self)
         if data is None:
             return super().__getattr__(name)
         try:
@@ -176,7 +181,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         The members of a set have the same order as in the library `ovs`.
         """
         if type(value) is not tuple:
-            return _datum(base, value).to_python(self._uuid_to_row)
+            return _to_datum(base, value).to_python(self._uuid_to_row)
         rows = self._idl.tables[base.key.ref_table.name].rows
         return [row for uuid in value if (row := rows.get(uuid)) is not None]
 
@@ -200,7 +205,7 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
 
     The columns must not contain references to other rows.
     """
-    data = _committed(row)
+    data = _committed_columns(row)
     if data is None:
         return {name: getattr(row, name) for name in names}
     values = {}
@@ -267,7 +272,7 @@ def _received(kind: Any, value: Any) -> Any:
         _is_plain(kind.key, key) and _is_plain(kind.value, mapped) for key, mapped in value[1]
     ):
         return dict(value[1])
-    return _plain(Datum.from_json(kind, value))
+    return _from_datum(Datum.from_json(kind, value))
 
 
 def _is_plain(base: Any, value: Any) -> bool:

@@ -29,7 +29,7 @@ from vswitchctl.pki.private_file import check_private
 if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
-ISSUE = "issue a certificate with 'vswitchctl pki issue' on the host that has the CA"
+ISSUE_REMEDY = "issue a certificate with 'vswitchctl pki issue' on the host that has the CA"
 
 CERTIFICATE_REMEDY = "run 'vswitchctl doctor' to find the faulty certificate and the command that renews it"
 """Error messages give this advice if a connection has failed because of TLS (`Identity.failure`)."""
@@ -59,8 +59,8 @@ class Identity:
         ca_file, certificate, key = (self.directory / name for name in ("ca.crt", "host.crt", "host.key"))
         for path in (ca_file, certificate):
             if not path.is_file():
-                raise UserError(f"{path} is missing", ISSUE)
-        check_private(key, "the key", ISSUE)
+                raise UserError(f"{path} is missing", ISSUE_REMEDY)
+        check_private(key, "the key", ISSUE_REMEDY)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         try:
@@ -70,7 +70,7 @@ class Identity:
         except (ssl.SSLError, OSError) as error:
             raise UserError(
                 f"the files {certificate} and {key} are not a valid pair of certificate and key: {error}",
-                ISSUE,
+                ISSUE_REMEDY,
             ) from error
         return context
 
@@ -88,10 +88,12 @@ class Identity:
         certificate = x509.load_pem_x509_certificate((directory / "host.crt").read_bytes())
         ca_certificates = x509.load_pem_x509_certificates((directory / "ca.crt").read_bytes())
         if not any(_issued_by(certificate, ca) for ca in ca_certificates):
-            raise UserError(f"the certificate {directory}/host.crt is not signed by the CA in ca.crt", ISSUE)
+            raise UserError(
+                f"the certificate {directory}/host.crt is not signed by the CA in ca.crt", ISSUE_REMEDY
+            )
         if certificate.not_valid_after_utc < datetime.now(UTC):
             expiry_date = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
-            raise UserError(f"the certificate {directory}/host.crt expired on {expiry_date}", ISSUE)
+            raise UserError(f"the certificate {directory}/host.crt expired on {expiry_date}", ISSUE_REMEDY)
         return context
 
     @contextlib.contextmanager

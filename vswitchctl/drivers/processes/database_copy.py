@@ -12,19 +12,19 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, calls
+from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call_many
 from vswitchctl.drivers.processes.database_file import run_tool
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.time_scale import scaled
 
-SECONDS = scaled(60.0)
+REPLY_TIMEOUT = scaled(60.0)
 """A reply may take this many seconds. ovsdb-server needs several seconds for a database of 100 MB."""
 
 DATABASE: Final = "vswitchctl"
 """This is the name of the intent database, as defined in its schema."""
 
-STAY: Final = ("set_db_change_aware", [True])
+STAY_CONNECTED_REQUEST: Final = ("set_db_change_aware", [True])
 """This request stops ovsdb-server from disconnecting when a database is added, removed or converted."""
 
 Schema = Mapping[str, Any]
@@ -34,13 +34,15 @@ Rows = dict[str, dict[str, dict[str, Any]]]
 
 def read_schema(remote: str, database: str) -> Schema:
     """Read the schema of a database from its server. Raises Unreachable."""
-    schema: Schema = ask(remote, "get_schema", [database])
+    schema: Schema = send_request(remote, "get_schema", [database])
     return schema
 
 
 def read_rows(remote: str, schema: Schema) -> Rows:
     """Read all rows of a database in one transaction. Raises Unreachable."""
-    return _rows(schema, ask(remote, "transact", [schema["name"], *_selects(schema)]))
+    return _index_rows(
+        schema, send_request(remote, "transact", [schema["name"], *_select_all_tables(schema)])
+    )
 
 
 def write_file(path: Path, schema: Schema, rows: Rows, comment: str) -> None:
@@ -51,8 +53,9 @@ def write_file(path: Path, schema: Schema, rows: Rows, comment: str) -> None:
 
 def read_file(path: Path, schema: Schema) -> Rows:
     """Read all rows from a standalone database file that has the given schema. Raises UserError."""
-    return _rows(
-        schema, json.loads(run_tool("query", str(path), json.dumps([schema["name"], *_selects(schema)])))
+    return _index_rows(
+        schema,
+        json.loads(run_tool("query", str(path), json.dumps([schema["name"], *_select_all_tables(schema)]))),
     )
 
 
@@ -65,7 +68,7 @@ def replace_rows(remote: str, schema: Schema, rows: Rows) -> None:
             "op": "insert",
             "table": table,
             "uuid-name": names[uuid],
-            "row": {column: _renamed(value, names) for column, value in row.items()},
+            "row": {column: _with_named_uuids(value, names) for column, value in row.items()},
         }
         for table, table_rows in rows.items()
         for uuid, row in table_rows.items()
@@ -78,7 +81,7 @@ def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]
 
     Raises Unreachable and UserError.
     """
-    results: list[Any] = ask(remote, "transact", [database, *operations])
+    results: list[Any] = send_request(remote, "transact", [database, *operations])
     errors = [result for result in results if result and "error" in result]
     if errors:
         raise UserError(
@@ -88,13 +91,13 @@ def transact(remote: str, database: str, operations: Sequence[Mapping[str, Any]]
     return results
 
 
-def ask(remote: str, method: str, params: list[Any], seconds: float = SECONDS) -> Any:
+def send_request(remote: str, method: str, params: list[Any], seconds: float = REPLY_TIMEOUT) -> Any:
     """Send one JSON-RPC request (RFC 7047 section 4) to the database, and return the result.
 
     Raises Unreachable if the server does not reply, and UserError if the server refuses the request.
     """
     try:
-        _, result = calls(remote, [STAY, (method, params)], seconds)
+        _, result = call_many(remote, [STAY_CONNECTED_REQUEST, (method, params)], seconds)
     except CallFailed as error:
         raise Unreachable(
             f"cannot reach the intent database at {remote}: {error}",
@@ -107,11 +110,11 @@ def ask(remote: str, method: str, params: list[Any], seconds: float = SECONDS) -
     return result
 
 
-def _selects(schema: Schema) -> list[dict[str, Any]]:
+def _select_all_tables(schema: Schema) -> list[dict[str, Any]]:
     return [{"op": "select", "table": table, "where": []} for table in schema["tables"]]
 
 
-def _rows(schema: Schema, answers: list[Any]) -> Rows:
+def _index_rows(schema: Schema, answers: list[Any]) -> Rows:
     """Index the query results by table and UUID, and drop the internal columns _uuid and _version."""
     return {
         table: {
@@ -128,7 +131,7 @@ def encode_record(value: Mapping[str, Any]) -> bytes:
     return f"OVSDB JSON {len(text)} {hashlib.sha1(text, usedforsecurity=False).hexdigest()}\n".encode() + text
 
 
-def _renamed(value: Any, names: Mapping[str, str]) -> Any:
+def _with_named_uuids(value: Any, names: Mapping[str, str]) -> Any:
     """Replace each UUID in a value with a named reference, because inserted rows get new UUIDs."""
     if not isinstance(value, list):
         return value
@@ -136,5 +139,5 @@ def _renamed(value: Any, names: Mapping[str, str]) -> Any:
     if kind == "uuid":
         return ["named-uuid", names[content]]
     if kind == "set":
-        return [kind, [_renamed(item, names) for item in content]]
-    return [kind, [[_renamed(key, names), _renamed(item, names)] for key, item in content]]
+        return [kind, [_with_named_uuids(item, names) for item in content]]
+    return [kind, [[_with_named_uuids(key, names), _with_named_uuids(item, names)] for key, item in content]]

@@ -22,9 +22,9 @@ OVS_PACKAGE: Final = (
 _SBIN: Final = ":/usr/local/sbin:/usr/sbin:/sbin"
 """The Open vSwitch daemons are installed in these directories, which a user's PATH may lack."""
 
-TOOL_SECONDS: Final = scaled(120.0)
+TOOL_TIMEOUT: Final = scaled(120.0)
 
-CLUSTERED: Final = b"OVSDB CLUSTER "
+CLUSTER_HEADER: Final = b"OVSDB CLUSTER "
 
 
 def find_program(name: str) -> str:
@@ -51,7 +51,7 @@ def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, ob
         run_tool("db-version", str(file)).strip(),
         run_tool("schema-version", str(schema)).strip(),
     )
-    if numbers(file_version)[0] > numbers(schema_version)[0]:
+    if parse_version(file_version)[0] > parse_version(schema_version)[0]:
         raise UserError(
             (
                 f"the database file {file} was written by a newer version of vswitchctl (the file has "
@@ -62,7 +62,7 @@ def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, ob
                 "empty database"
             ),
         )
-    if numbers(file_version) < numbers(schema_version):
+    if parse_version(file_version) < parse_version(schema_version):
         _convert(file, schema, file_version)
 
 
@@ -71,7 +71,7 @@ def is_clustered(file: Path) -> bool:
     if not file.exists():
         return False
     with file.open("rb") as opened:
-        return opened.read(len(CLUSTERED)) == CLUSTERED
+        return opened.read(len(CLUSTER_HEADER)) == CLUSTER_HEADER
 
 
 def transact_file(file: Path, operations: Sequence[Mapping[str, object]]) -> None:
@@ -103,7 +103,7 @@ def _convert(file: Path, schema: Path, have: str) -> None:
     run_tool("convert", str(file), str(schema))
 
 
-def numbers(version: str) -> tuple[int, ...]:
+def parse_version(version: str) -> tuple[int, ...]:
     """Convert a version string such as '1.10.0' to a tuple such as (1, 10, 0)."""
     return tuple(int(part) for part in version.split("."))
 
@@ -115,7 +115,7 @@ def run_tool(command: str, *arguments: str) -> str:
         umask=0o077,
         capture_output=True,
         text=True,
-        timeout=TOOL_SECONDS,
+        timeout=TOOL_TIMEOUT,
         check=False,
     )
     if process.returncode != 0:

@@ -12,20 +12,20 @@ from vswitchctl.settings import make_private
 
 
 @contextmanager
-def exclusive(directory: Path) -> Iterator[None]:
+def lock_directory(directory: Path) -> Iterator[None]:
     """Wait for an exclusive lock on a directory, and hold the lock during the `with` block.
 
     The holder may delete the directory. The kernel releases the lock if the process exits. A missing
     directory is created, and UserError is raised if that fails.
     """
-    lock = _locked(directory)
+    lock = _acquire_lock(directory)
     try:
         yield
     finally:
         os.close(lock)
 
 
-def _locked(directory: Path) -> int:
+def _acquire_lock(directory: Path) -> int:
     """Lock a directory and return its file descriptor.
 
     Try again if another process has deleted or replaced the directory in the meantime.

@@ -22,7 +22,7 @@ from vswitchctl.drivers.processes.database_file import (
     prepare_database,
     transact_file,
 )
-from vswitchctl.drivers.processes.directory_lock import exclusive
+from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid, wait_exit
@@ -33,7 +33,7 @@ from vswitchctl.time_scale import scaled
 
 __all__ = ["Embedded", "end_process", "read_pid", "system_ovs_running"]
 
-CLEANUP_SECONDS: Final = scaled(120.0)
+CLEANUP_TIMEOUT: Final = scaled(120.0)
 """`exit --cleanup` may take this many seconds. ovs-vswitchd needs about 14 ms to remove each port."""
 
 OVS_SCHEMAS: Final = (
@@ -120,7 +120,7 @@ class Embedded:
         The daemons are checked again under the lock, because another process may have stopped a daemon only
         to replace it.
         """
-        with exclusive(self._run):
+        with lock_directory(self._run):
             missing = [daemon for daemon in daemons() if daemon.pid is None]
             for daemon in missing:
                 report(daemon)
@@ -147,7 +147,7 @@ class Embedded:
         """
         if not self.serves_intent:
             return
-        with exclusive(self._run):
+        with lock_directory(self._run):
             self._intent.up()
 
     def up_ovs(self) -> None:
@@ -160,7 +160,7 @@ class Embedded:
                     "Open vSwitch"
                 ),
             )
-        with exclusive(self._run):
+        with lock_directory(self._run):
             self._start_ovs()
 
     def down(self, purge: bool = False) -> None:
@@ -175,7 +175,7 @@ class Embedded:
             self.check_purge()
         if not self._run.is_dir():
             return self._purge() if purge else None
-        with exclusive(self._run):
+        with lock_directory(self._run):
             self._stop_vswitchd()
             self._ovsdb.stop()
             self._intent.down()
@@ -225,7 +225,7 @@ class Embedded:
             self._start_ovs()
         pid = self._vswitchd.pid
         if pid is not None and _unixctl(self._vswitchd.control, "exit", "--cleanup"):
-            wait_exit(pid, CLEANUP_SECONDS)
+            wait_exit(pid, CLEANUP_TIMEOUT)
         self._vswitchd.stop()
 
     def _purge(self) -> None:

@@ -12,9 +12,9 @@ from typing import Any, Final
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call
 from vswitchctl.drivers.processes.database_access import LISTENER, tls_arguments, write_listener
-from vswitchctl.drivers.processes.database_copy import DATABASE, ask
+from vswitchctl.drivers.processes.database_copy import DATABASE, send_request
 from vswitchctl.drivers.processes.database_file import is_clustered, prepare_database, run_tool
-from vswitchctl.drivers.processes.member_file import addresses_in, log_fault
+from vswitchctl.drivers.processes.member_file import find_log_fault, read_member_addresses
 from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.schema_upgrade import convert_served
 from vswitchctl.errors import Conflict, Unreachable, UserError
@@ -23,12 +23,12 @@ from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
-GRACE_SECONDS: Final = scaled(5.0)
+GRACE_TIMEOUT: Final = scaled(5.0)
 """The client waits this many extra seconds, so that the server can report a timeout itself."""
 
-WHERE: Final = [["name", "==", DATABASE]]
+DATABASE_CONDITION: Final = [["name", "==", DATABASE]]
 
-COMMAND_SECONDS: Final = scaled(30.0)
+COMMAND_TIMEOUT: Final = scaled(30.0)
 """A command to ovsdb-server may take this many seconds.
 
 The server replies only once per iteration of its main loop, and compacting 100 MB takes several seconds.
@@ -46,7 +46,7 @@ class IntentServer:
     Hold the directory lock on `run_dir` while starting or stopping the servers.
     """
 
-    def __init__(self, settings: Settings, seconds: float = COMMAND_SECONDS) -> None:
+    def __init__(self, settings: Settings, seconds: float = COMMAND_TIMEOUT) -> None:
         """Initialize the server's paths. `seconds` is the timeout for commands and status queries."""
         self._seconds = seconds
         self._run, self._state = settings.run_dir, settings.state_dir
@@ -110,11 +110,11 @@ class IntentServer:
         missing. Raises UserError and Conflict.
         """
         if self.daemon.pid is None or str(address) != self.address():
-            check_free(address)
+            check_can_listen(address)
         if address.protocol == "ssl":
             Identity(self._pki).check()
             if self.gate.pid is None:
-                check_free(address._replace(port=self._port))
+                check_can_listen(address._replace(port=self._port))
             self._check_membership(first)
 
     def _check_membership(self, first: bool) -> None:
@@ -124,7 +124,7 @@ class IntentServer:
             from vswitchctl.pki import authority
 
             authority.init(directory)
-            authority.place(directory.path, authority.issue(directory, self._host))
+            authority.write_certificate_files(directory.path, authority.issue(directory, self._host))
         try:
             Identity(directory.path).check()
         except UserError as error:
@@ -157,10 +157,10 @@ class IntentServer:
 
     def check_log(self) -> None:
         """Raise UserError if this host's Raft log is so damaged that ovsdb-server would reject it."""
-        fault = log_fault(self.file)
+        fault = find_log_fault(self.file)
         if fault:
             local = self.address()
-            other_addresses = [address for address in addresses_in(self.file) if address != local]
+            other_addresses = [address for address in read_member_addresses(self.file) if address != local]
             raise UserError(
                 (
                     "ovsdb-server cannot start, because this host's Raft log of the intent database is "
@@ -205,7 +205,7 @@ class IntentServer:
         if not address.startswith("ssl:") or self.gate.pid is not None:
             return
         relay_address = member_address(address)._replace(port=self._port)
-        check_free(relay_address, may_come=True)
+        check_can_listen(relay_address, may_come=True)
         listener = self._run / "intent-gate.db"
         write_listener(listener, f"pssl:{relay_address.port}:{relay_address.host}")
         relay = f"relay:{DATABASE}:{self.remote}"
@@ -265,8 +265,8 @@ class IntentServer:
 
     def says(self, *columns: str) -> dict[str, Any]:
         """Read status columns of the intent database from `_Server` (ovsdb-server(5)). Raises Unreachable."""
-        select = {"op": "select", "table": "Database", "where": WHERE, "columns": columns}
-        (result,) = ask(self.remote, "transact", ["_Server", select], self._seconds)
+        select = {"op": "select", "table": "Database", "where": DATABASE_CONDITION, "columns": columns}
+        (result,) = send_request(self.remote, "transact", ["_Server", select], self._seconds)
         row: dict[str, Any] = result["rows"][0]
         return row
 
@@ -277,19 +277,20 @@ class IntentServer:
         until the database no longer exists, pass no rows.
         """
         wait = {
-            "op": "wait", "table": "Database", "where": WHERE, "columns": list(rows[0]) if rows else ["name"],
+            "op": "wait", "table": "Database", "where": DATABASE_CONDITION,
+            "columns": list(rows[0]) if rows else ["name"],
             "until": until, "rows": rows, "timeout": int(seconds * 1000),
         }  # fmt: skip
-        request = self.remote, "transact", ["_Server", wait], seconds + GRACE_SECONDS
+        request = self.remote, "transact", ["_Server", wait], seconds + GRACE_TIMEOUT
         try:
-            (result,) = ask(*request)
+            (result,) = send_request(*request)
         # Retry once, because ovsdb-server closes new connections while a database is added or removed.
         except Unreachable:
-            (result,) = ask(*request)
+            (result,) = send_request(*request)
         return "error" not in result
 
 
-def check_free(address: ServerAddress, *, may_come: bool = False) -> None:
+def check_can_listen(address: ServerAddress, *, may_come: bool = False) -> None:
     """Raise UserError or Conflict if a server cannot listen at `address`.
 
     If `may_come` is true, an IP address that the host does not have yet is accepted, for example during a

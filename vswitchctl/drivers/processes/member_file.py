@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from vswitchctl.drivers.processes.database_copy import Schema, encode_record, read_file
-from vswitchctl.drivers.processes.database_file import CLUSTERED, run_tool
+from vswitchctl.drivers.processes.database_file import CLUSTER_HEADER, run_tool
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import write_private
 
@@ -27,7 +27,7 @@ def write_standalone(file: Path, member: Path) -> None:
     the file itself. Raises UserError.
     """
     run_tool("cluster-to-standalone", str(file), str(member))
-    entries = _entries(member)
+    entries = _read_entries(member)
     schema, first = next((schema, index) for index, (schema, _) in reversed([*enumerate(entries)]) if schema)
     if run_tool("db-version", str(file)).strip() != schema.get("version", ""):
         changes = [change for _, change in entries[first:] if change is not None]
@@ -35,7 +35,7 @@ def write_standalone(file: Path, member: Path) -> None:
     read_file(file, schema)
 
 
-def log_fault(member: Path) -> str:
+def find_log_fault(member: Path) -> str:
     """Return the reason why ovsdb-server would reject this Raft log, or '' if the log is valid.
 
     A full disk can leave a gap in a follower's Raft log. The follower keeps running, and only logs a message
@@ -52,21 +52,21 @@ def log_fault(member: Path) -> str:
     return fault
 
 
-def addresses_in(member: Path) -> tuple[str, ...]:
+def read_member_addresses(member: Path) -> tuple[str, ...]:
     """Return the most recent addresses of the cluster members from a Raft log. Raises UserError."""
     servers: dict[str, str] = {}
-    for record in _records(member):
+    for record in _read_records(member):
         servers = record.get("servers") or record.get("prev_servers") or servers
     return tuple(sorted(servers.values()))
 
 
-def topologies_in(member: Path) -> set[str]:
+def read_topology_names(member: Path) -> set[str]:
     """Return the names of the topologies that a Raft log contains. Raises UserError.
 
     This function also reads a log with gaps, which ovsdb-server rejects.
     """
     names: dict[str, str] = {}
-    for schema, change in _entries(member):
+    for schema, change in _read_entries(member):
         if schema is not None:
             names.clear()
         for uuid, row in (change or {}).get("Topology", {}).items():
@@ -77,10 +77,10 @@ def topologies_in(member: Path) -> set[str]:
     return set(names.values())
 
 
-def _entries(member: Path) -> list[Entry]:
+def _read_entries(member: Path) -> list[Entry]:
     """Return a Raft log's last snapshot and the later entries. Raises UserError if the file is damaged."""
     entries: dict[int, Entry] = {}
-    for record in _records(member):
+    for record in _read_records(member):
         if "prev_data" in record:
             entries = {record["prev_index"]: (*record["prev_data"],)}
         # If a log index appears again, the new entry replaces all entries from that index onward.
@@ -91,11 +91,11 @@ def _entries(member: Path) -> list[Entry]:
     return list(entries.values())
 
 
-def _records(member: Path) -> Iterator[dict[str, Any]]:
+def _read_records(member: Path) -> Iterator[dict[str, Any]]:
     with member.open("rb") as opened:
         while head := opened.readline():
             try:
-                if not head.startswith(CLUSTERED):
+                if not head.startswith(CLUSTER_HEADER):
                     raise ValueError(f"a record has the invalid header {head[:40]!r}")
                 record: dict[str, Any] = json.loads(opened.read(int(head.split()[2])))
             except (ValueError, IndexError) as error:

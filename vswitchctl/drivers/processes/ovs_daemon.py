@@ -15,7 +15,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.settings import answers
 from vswitchctl.time_scale import scaled
 
-START_SECONDS: Final = scaled(180.0)
+START_TIMEOUT: Final = scaled(180.0)
 """A daemon must become ready and detach within this many seconds.
 
 ovs-vswitchd starts slowly if it has thousands of ports.
@@ -27,7 +27,7 @@ NICENESS: Final = "-10"
 At normal priority on a busy host, the userspace datapath would lose packets while it waits for the CPU.
 """
 
-_INFORMATION: Final = re.compile(r"^[^|]*\|[0-9]+\|[^|]*\|(INFO|DBG)\|")
+_INFO_OR_DEBUG_LINE: Final = re.compile(r"^[^|]*\|[0-9]+\|[^|]*\|(INFO|DBG)\|")
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,19 +88,19 @@ class OvsDaemon:
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 text=True,
-                timeout=START_SECONDS,
+                timeout=START_TIMEOUT,
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise self._failed(f"the process was not ready after {START_SECONDS:.0f} seconds") from error
+            raise self._start_error(f"the process was not ready after {START_TIMEOUT:.0f} seconds") from error
         problem = _last_problem(process.stderr)
         if process.returncode != 0:
-            raise self._failed(
-                problem or _last_problem(_text(self.log)) or "the process printed no error message"
+            raise self._start_error(
+                problem or _last_problem(_read_log(self.log)) or "the process printed no error message"
             )
         return problem
 
-    def _failed(self, reason: str) -> UserError:
+    def _start_error(self, reason: str) -> UserError:
         return UserError(
             f"the program {self.program} ({self.name}) did not start: {reason}", f"read the log {self.log}"
         )
@@ -127,7 +127,7 @@ def start_database(daemon: OvsDaemon, socket: Path) -> None:
         daemon.stop()  # The server is running, but its socket has been deleted.
     problem = daemon.start()
     if not answers(socket):  # ovsdb-server keeps running even if it cannot create its socket.
-        reason = problem or _last_problem(_text(daemon.log)) or "the process printed no error message"
+        reason = problem or _last_problem(_read_log(daemon.log)) or "the process printed no error message"
         daemon.stop()
         raise UserError(
             f"the program {daemon.program} does not answer at socket {socket}: {reason}",
@@ -136,7 +136,7 @@ def start_database(daemon: OvsDaemon, socket: Path) -> None:
     socket.chmod(0o600)
 
 
-def _text(path: Path) -> str:
+def _read_log(path: Path) -> str:
     return path.read_text(errors="replace") if path.exists() else ""
 
 
@@ -146,5 +146,7 @@ def _last_problem(text: str) -> str:
     The prefix consists of the time, sequence number, module and level (vlog/set in ovs-appctl(8)). Messages
     on stderr may have no prefix.
     """
-    lines = [line.strip() for line in text.splitlines() if line.strip() and not _INFORMATION.search(line)]
+    lines = [
+        line.strip() for line in text.splitlines() if line.strip() and not _INFO_OR_DEBUG_LINE.search(line)
+    ]
     return lines[-1].split("|", 4)[-1] if lines else ""

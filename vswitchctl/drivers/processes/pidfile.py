@@ -10,10 +10,10 @@ from typing import Final
 
 from vswitchctl.time_scale import scaled
 
-TERM_SECONDS: Final = scaled(10.0)
+SIGTERM_TIMEOUT: Final = scaled(10.0)
 """A process gets this many seconds to exit after SIGTERM, before it receives SIGKILL."""
 
-KILL_SECONDS: Final = scaled(10.0)
+SIGKILL_TIMEOUT: Final = scaled(10.0)
 """A process gets this many seconds to exit after SIGKILL."""
 
 
@@ -31,7 +31,11 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
         arguments = (root / "proc" / str(pid) / "cmdline").read_bytes().split(b"\0")
     except (FileNotFoundError, ProcessLookupError, ValueError):
         return None
-    return pid if _shows([os.fsdecode(argument) for argument in arguments], program, pidfile) else None
+    return (
+        pid
+        if _matches_command_line([os.fsdecode(argument) for argument in arguments], program, pidfile)
+        else None
+    )
 
 
 def find_pids(pidfile: Path, program: str) -> list[int]:
@@ -42,12 +46,12 @@ def find_pids(pidfile: Path, program: str) -> list[int]:
             arguments = (entry / "cmdline").read_bytes().split(b"\0")
         except (FileNotFoundError, ProcessLookupError):
             continue
-        if _shows([os.fsdecode(argument) for argument in arguments], program, pidfile):
+        if _matches_command_line([os.fsdecode(argument) for argument in arguments], program, pidfile):
             pids.append(int(entry.name))
     return pids
 
 
-def _shows(arguments: list[str], program: str, pidfile: Path) -> bool:
+def _matches_command_line(arguments: list[str], program: str, pidfile: Path) -> bool:
     name = Path(arguments[0]).name
     if name == program:
         return bool({f"--pidfile={pidfile}", f"--pid-file={pidfile}"} & set(arguments))
@@ -71,7 +75,7 @@ def wait_exit(pid: int, seconds: float) -> bool:
         os.close(handle)
 
 
-def end_process(pid: int, seconds: float = TERM_SECONDS) -> bool:
+def end_process(pid: int, seconds: float = SIGTERM_TIMEOUT) -> bool:
     """Stop a process with SIGTERM, and with SIGKILL after `seconds`. Return whether it has exited."""
     try:
         handle = os.pidfd_open(pid)
@@ -80,7 +84,7 @@ def end_process(pid: int, seconds: float = TERM_SECONDS) -> bool:
     try:
         poll = select.poll()
         poll.register(handle, select.POLLIN)
-        for signal_number, timeout in ((signal.SIGTERM, seconds), (signal.SIGKILL, KILL_SECONDS)):
+        for signal_number, timeout in ((signal.SIGTERM, seconds), (signal.SIGKILL, SIGKILL_TIMEOUT)):
             signal.pidfd_send_signal(handle, signal_number)
             if poll.poll(timeout * 1000):
                 return True

@@ -14,7 +14,7 @@ from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)
 
-KEPT: Final = 100
+MAX_RECORDED_RESTARTS: Final = 100
 """The file holds at most this many restarts. The oldest entries are dropped."""
 
 
@@ -34,7 +34,7 @@ class RestartLog:
         A write error is only logged, so that it does not prevent a server from starting.
         """
         with self._lock:
-            restarts = self.read()[-KEPT + 1 :]
+            restarts = self.read()[-MAX_RECORDED_RESTARTS + 1 :]
             number = restarts[-1].number + 1 if restarts else 1
             restarts = (*restarts, Restart(number, time.time(), process, str(log), failure))
             try:

@@ -10,8 +10,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from vswitchctl.drivers.processes.database_access import HOST_MAY_WRITE, grant_roles
-from vswitchctl.drivers.processes.database_copy import DATABASE, ask, read_rows, read_schema, write_file
-from vswitchctl.drivers.processes.database_file import numbers
+from vswitchctl.drivers.processes.database_copy import (
+    DATABASE,
+    read_rows,
+    read_schema,
+    send_request,
+    write_file,
+)
+from vswitchctl.drivers.processes.database_file import parse_version
 from vswitchctl.errors import Unreachable, UserError
 
 ROLE_CHECK_TIMEOUT = 2.0
@@ -29,7 +35,7 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
     schema = json.loads(schema_file.read_text(encoding="utf-8"))
     wanted, served_schema = str(schema["version"]), read_schema(remote, DATABASE)
     current = str(served_schema.get("version", "0.0.0"))
-    if numbers(current)[0] > numbers(wanted)[0]:
+    if parse_version(current)[0] > parse_version(wanted)[0]:
         raise UserError(
             (
                 "the database was converted by a newer version of vswitchctl (the database has schema "
@@ -37,7 +43,7 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
             ),
             "install the newer version of vswitchctl on this host",
         )
-    if numbers(current) < numbers(wanted):
+    if parse_version(current) < parse_version(wanted):
         backup = file.with_name(f"{file.name}.before-{current}")
         write_file(
             backup,
@@ -46,7 +52,7 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
             f"backup from before the upgrade to schema {wanted}",
         )
         try:
-            ask(remote, "convert", [DATABASE, schema])
+            send_request(remote, "convert", [DATABASE, schema])
         except UserError:  # Another host may have converted the database in the meantime.
             if read_schema(remote, DATABASE).get("version") != wanted:
                 raise
@@ -61,7 +67,7 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
 def _complete_roles(remote: str) -> None:
     """Write the RBAC role again if an interrupted upgrade has left it without the newer tables."""
     select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
-    results = ask(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
+    results = send_request(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
     tables = {row["table"] for row in results[0].get("rows", ())}
     # A database without any permissions gets the role when it becomes a cluster.
     if tables and HOST_MAY_WRITE.keys() - tables:

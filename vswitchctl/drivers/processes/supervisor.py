@@ -57,7 +57,7 @@ class Supervisor:
 
     def _run(self) -> None:
         attempts, last_start = 0, -STEADY_SECONDS
-        while not self._wait_end():
+        while not self._wait_for_exit():
             if time.monotonic() - last_start >= STEADY_SECONDS:
                 attempts = 0
             failure, failed = "", frozenset[str]()
@@ -77,7 +77,7 @@ class Supervisor:
         that the same failure is not reported twice.
         """
         try:
-            self._servers.start(lambda daemon: None if known else self._restarted(daemon))
+            self._servers.start(lambda daemon: None if known else self._record_restart(daemon))
         except (VswitchctlError, OSError, subprocess.SubprocessError) as error:
             failure = str(error)
             if failure == known:
@@ -89,14 +89,14 @@ class Supervisor:
             return failure, failed | {daemon.name for daemon in stopped}
         for daemon in self._servers.daemons():
             if daemon.name in failed:
-                self._restarted(daemon)
+                self._record_restart(daemon)
         return "", frozenset()
 
-    def _restarted(self, daemon: OvsDaemon) -> None:
+    def _record_restart(self, daemon: OvsDaemon) -> None:
         LOG.warning("vswitchctl restarted process %s, because the process was no longer running", daemon.name)
         self._log.add(daemon.name, daemon.log)
 
-    def _wait_end(self) -> bool:
+    def _wait_for_exit(self) -> bool:
         """Wait until a server exits. Return True if the supervisor was closed first."""
         with ExitStack() as stack:
             watched = []

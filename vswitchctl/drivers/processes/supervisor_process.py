@@ -16,7 +16,7 @@ from typing import Final
 
 from vswitchctl import logs
 from vswitchctl.drivers.processes.embedded import Embedded
-from vswitchctl.drivers.processes.ovs_daemon import START_SECONDS
+from vswitchctl.drivers.processes.ovs_daemon import START_TIMEOUT
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor import Supervisor
@@ -29,7 +29,7 @@ def supervisor_pid(settings: Settings) -> int | None:
     return read_pid(settings.run_dir / "supervisor.pid", PROGRAM)
 
 
-def unsupervised(settings: Settings) -> bool:
+def has_supervisor_died(settings: Settings) -> bool:
     """Return whether the supervisor has died and left its pidfile behind."""
     return (settings.run_dir / "supervisor.pid").exists() and supervisor_pid(settings) is None
 
@@ -58,7 +58,7 @@ def stop_supervisor(settings: Settings) -> None:
     """Stop the supervisor, and wait until it can no longer restart any server."""
     pid = supervisor_pid(settings)
     if pid is not None:
-        end_process(pid, START_SECONDS)
+        end_process(pid, START_TIMEOUT)
     (settings.run_dir / "supervisor.pid").unlink(missing_ok=True)
 
 

@@ -23,7 +23,7 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.resources import RouteSpec
 
-TRIES = 3
+MAX_ATTEMPTS = 3
 """A route command is attempted at most this many times.
 
 ovs-vswitchd refuses a route through a bridge until its main loop has noticed the bridge's address.
@@ -84,13 +84,15 @@ class TunnelRoutes:
     def _run(self, commands: Sequence[Sequence[str]]) -> str:
         """Run the commands and retry any that fail. Return an error message, or '' on success."""
         reason = ""
-        for _ in range(TRIES):
+        for _ in range(MAX_ATTEMPTS):
             try:
                 replies = self._appctl.many(commands) if commands else []
             except Unreachable as error:
                 return str(error)
             refused = [
-                (command, reply) for command, reply in zip(commands, replies, strict=True) if _wrong(reply)
+                (command, reply)
+                for command, reply in zip(commands, replies, strict=True)
+                if _is_failure(reply)
             ]
             if not refused:
                 return ""
@@ -99,6 +101,6 @@ class TunnelRoutes:
         return reason
 
 
-def _wrong(answer: str | UserError) -> bool:
+def _is_failure(answer: str | UserError) -> bool:
     """Return whether a route command failed. Deleting a missing route is not a failure."""
     return isinstance(answer, UserError) and not str(answer).endswith("Not found")

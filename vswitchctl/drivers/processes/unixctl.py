@@ -9,23 +9,23 @@ from itertools import repeat
 from operator import contains
 from pathlib import Path
 
-from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, calls
+from vswitchctl.drivers.ovsidl.call import CallFailed, CallRefused, call_many
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.time_scale import scaled
 
-ANSWER_SECONDS = scaled(30.0)
+REPLY_TIMEOUT = scaled(30.0)
 """ovs-vswitchd must reply within this many seconds.
 
 ovs-vswitchd replies only once per iteration of its main loop, and each trace takes several milliseconds.
 """
 
-PIECE_BYTES = 1 << 16
+MAX_READ_BYTES = 1 << 16
 """One read returns at most this many bytes.
 
 Larger reads are slower, because Python then requests new memory from the kernel for each read.
 """
 
-_BEGINNING, _END = b'{"id":0,"result":"', b'","error":null}'
+_REPLY_PREFIX, _REPLY_SUFFIX = b'{"id":0,"result":"', b'","error":null}'
 """A successful reply begins and ends with these bytes (unixctl_command_reply__ in lib/unixctl.c)."""
 
 
@@ -35,13 +35,13 @@ class Unixctl:
     Each call opens a new connection, because ovs-vswitchd may have been restarted.
     """
 
-    def __init__(self, rundir: Path | Callable[[], Path], timeout: float = ANSWER_SECONDS) -> None:
-        self._where = rundir
+    def __init__(self, rundir: Path | Callable[[], Path], timeout: float = REPLY_TIMEOUT) -> None:
+        self._rundir_source = rundir
         self._timeout = timeout
 
     @property
     def _rundir(self) -> Path:
-        return self._where if isinstance(self._where, Path) else self._where()
+        return self._rundir_source if isinstance(self._rundir_source, Path) else self._rundir_source()
 
     def __call__(self, command: str, *arguments: str) -> str:
         """Run a command and return its output.
@@ -66,16 +66,16 @@ class Unixctl:
                 stream.settimeout(self._timeout)
                 stream.connect(str(self._socket()))
                 stream.sendall(request)
-                while not reply.endswith(_END) and (chunk := stream.recv(PIECE_BYTES)):
+                while not reply.endswith(_REPLY_SUFFIX) and (chunk := stream.recv(MAX_READ_BYTES)):
                     reply += chunk
-                    if reply.endswith(b"}") and not reply.startswith(_BEGINNING):
+                    if reply.endswith(b"}") and not reply.startswith(_REPLY_PREFIX):
                         break
         except OSError as error:
             raise self._unreachable(
                 f"ovs-vswitchd (run directory {self._rundir}) does not answer: {error}"
             ) from error
-        if reply.startswith(_BEGINNING) and reply.endswith(_END):
-            text = str(memoryview(reply)[len(_BEGINNING) : -len(_END)], "utf-8")
+        if reply.startswith(_REPLY_PREFIX) and reply.endswith(_REPLY_SUFFIX):
+            text = str(memoryview(reply)[len(_REPLY_PREFIX) : -len(_REPLY_SUFFIX)], "utf-8")
             lines = text.split(r"\n")
             # The lines need no JSON decoding if newlines were the only escaped characters.
             if not any(map(contains, lines, repeat("\\"))):
@@ -90,7 +90,7 @@ class Unixctl:
         remote = f"unix:{self._socket()}"
         requests = [(command, list(arguments)) for command, *arguments in commands]
         try:
-            replies = calls(remote, requests, self._timeout)
+            replies = call_many(remote, requests, self._timeout)
         except CallFailed as error:
             raise self._unreachable(
                 f"cannot reach ovs-vswitchd (run directory {self._rundir}): {error}"

@@ -11,7 +11,7 @@ from typing import Final
 from vswitchctl.drivers.vm_probe import frames
 from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
 
-ATTEMPTS: Final = 5
+MAX_ATTEMPTS: Final = 5
 
 MAX_SEARCHES: Final = 16
 """`probe_interfaces` searches for the actual IP address of at most this many unresponsive interfaces."""
@@ -57,13 +57,13 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
     waiting = set(expected.values())
     started = time.monotonic()
     with closing(TapSocket()) as taps:
-        for attempt in range(ATTEMPTS):
+        for attempt in range(MAX_ATTEMPTS):
             for position, (number, is_ipv6) in enumerate(sorted(waiting)):
                 search = attempt == 2 and position < MAX_SEARCHES
                 taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
             # Sending can use up most of an attempt's time, so a tenth of the timeout is always left for the
             # replies.
-            deadline = max(started + timeout * (attempt + 1) / ATTEMPTS, time.monotonic() + timeout / 10)
+            deadline = max(started + timeout * (attempt + 1) / MAX_ATTEMPTS, time.monotonic() + timeout / 10)
             for device, frame in taps.receive(deadline):
                 sender = frames.sender_of(frame) if device in senders else None
                 if sender is None:

@@ -19,11 +19,11 @@ from vswitchctl.model.topology import (
     split_end,
 )
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject, placed_interfaces
+from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject, placed_interfaces
 from vswitchctl.topology.checks.vm_references import (
+    check_no_port_number,
     portgroup_issues,
     reference_issues,
-    stray_port,
     unknown_endpoint,
 )
 from vswitchctl.topology.loading.marked_data import Path
@@ -31,7 +31,7 @@ from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends
 
 MAX_CACHED_TOPOLOGIES = 64
 
-PORTLESS = ("sctp", 132)
+PROTOCOLS_WITHOUT_PORT_TRACKING = ("sctp", 132)
 """For SCTP, connection tracking in the userspace datapath considers the addresses and ignores the ports."""
 
 IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
@@ -41,17 +41,17 @@ IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
 def groups(subject: Subject) -> Iterator[Issue]:
     """Check that no group is empty, and that the members of each group exist and belong to one tenant."""
     for name, group in subject.groups.items():
-        yield from _group(subject, group, ("groups", name))
+        yield from _check_group(subject, group, ("groups", name))
 
 
-def _group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
+def _check_group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
     if not group.members and not group.addresses:
         yield Issue(
             path, "the group is empty", "add 'members' (interfaces) or 'addresses' (subnets) to the group"
         )
     tenants: dict[str, str] = {}
     for number, end in enumerate(group.members):
-        yield from _endpoint(subject, end, (*path, "members", number))
+        yield from _check_endpoint(subject, end, (*path, "members", number))
         tenant = tenant_of(subject.topology, end)
         if tenant is not None:
             tenants.setdefault(tenant, end)
@@ -64,21 +64,21 @@ def _group(subject: Subject, group: Group, path: Path) -> Iterator[Issue]:
         yield Issue((*path, "members"), message, "create a separate group for each tenant")
 
 
-def _endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
+def _check_endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     if name := parse_reference(end):
         yield from reference_issues(subject, name, path)
-        yield from stray_port(name, path)
+        yield from check_no_port_number(name, path)
     elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end)[0]):
         yield unknown_endpoint(subject, end, path, subject.topology.networks)
 
 
-def rules(subject: Subject) -> Iterator[Issue]:
+def check_rules(subject: Subject) -> Iterator[Issue]:
     """Check that every ACL rule refers to existing objects and can match a packet."""
     for name, acl in subject.acls.items():
-        yield from _acl(subject, acl, ("acls", name))
+        yield from _check_acl(subject, acl, ("acls", name))
 
 
-def _acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Issue]:
+def _check_acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Issue]:
     if not acl:
         yield Issue(path, "the ACL has no rules", "add a rule, for example {direction: in, action: deny}")
     if len(acl) > MAX_RULES:
@@ -88,12 +88,12 @@ def _acl(subject: Subject, acl: Sequence[Rule], path: Path) -> Iterator[Issue]:
             "split the rules into several ACLs, and list all of these ACLs on the interface",
         )
     for number, rule in enumerate(acl):
-        yield from _rule(subject, rule, (*path, number))
+        yield from _check_rule(subject, rule, (*path, number))
 
 
-def _rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
+def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
     where: Path = (*path, "from" if rule.direction == "in" else "to")
-    if rule.stateful and rule.protocol in PORTLESS:
+    if rule.stateful and rule.protocol in PROTOCOLS_WITHOUT_PORT_TRACKING:
         yield Issue(
             (*path, "protocol"),
             (
@@ -116,7 +116,7 @@ def _rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
         )
     for kind, name in rule.peer.named.items():
         if kind == "interface":
-            yield from _endpoint(subject, name, (*where, kind))
+            yield from _check_endpoint(subject, name, (*where, kind))
         elif kind == "portgroup":
             yield from portgroup_issues(subject, name, (*where, kind))
         elif kind != "cidr":
@@ -146,36 +146,39 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
         return
     nodes, trial_subject = subject.topology.nodes, Subject(subject.topology, subject.broken)
     invalid_keys = {
-        _alike(placed.node, placed.interface)
-        for placed in _different(nodes)
-        if any(True for _ in interface_acls(trial_subject, placed, (*placed.path, "acls")))
+        _acl_check_key(placed.node, placed.interface)
+        for placed in _cached_representatives(nodes)
+        if any(True for _ in check_interface_acls(trial_subject, placed, (*placed.path, "acls")))
     }
     for placed in (
-        placed_interfaces(nodes, lambda *pair: _alike(*pair) in invalid_keys) if invalid_keys else ()
+        placed_interfaces(nodes, lambda *pair: _acl_check_key(*pair) in invalid_keys) if invalid_keys else ()
     ):
-        yield from interface_acls(subject, placed, (*placed.path, "acls"))
-    yield from _behind_linux_bridges(subject)
+        yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
+    yield from _check_linux_bridges(subject)
 
 
-def _alike(node: Namespace | Vm, interface: Interface) -> tuple[str, str, tuple[str, ...]]:
+def _acl_check_key(node: Namespace | Vm, interface: Interface) -> tuple[str, str, tuple[str, ...]]:
     """Return a key that is equal for interfaces whose ACL checks have the same result."""
     return node.tenant, interface.network, interface.acls
 
 
-def _with_different_acls(nodes: Mapping[str, Node]) -> tuple[Placed, ...]:
+def _find_representatives(nodes: Mapping[str, Node]) -> tuple[PlacedInterface, ...]:
     """Return one representative interface for each combination of tenant, network and ACL list."""
-    representatives: dict[tuple[str, str, tuple[str, ...]], Placed] = {}
+    representatives: dict[tuple[str, str, tuple[str, ...]], PlacedInterface] = {}
     for placed in placed_interfaces(
-        nodes, lambda node, interface: bool(interface.acls) and _alike(node, interface) not in representatives
+        nodes,
+        lambda node, interface: (
+            bool(interface.acls) and _acl_check_key(node, interface) not in representatives
+        ),
     ):
-        representatives[_alike(placed.node, placed.interface)] = placed
+        representatives[_acl_check_key(placed.node, placed.interface)] = placed
     return tuple(representatives.values())
 
 
-_different: Final = Latest(_with_different_acls)
+_cached_representatives: Final = Latest(_find_representatives)
 
 
-def interface_acls(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
+def check_interface_acls(subject: Subject, placed: PlacedInterface, path: Path) -> Iterator[Issue]:
     """Check the ACL list of one interface. `path` is the position of that list in the topology file."""
     for name in placed.interface.acls:
         yield from subject.unknown("acls", name, path)
@@ -187,29 +190,29 @@ def interface_acls(subject: Subject, placed: Placed, path: Path) -> Iterator[Iss
         )
     if len(set(placed.interface.acls)) < len(placed.interface.acls):
         yield Issue(path, "the same ACL is listed twice", "list each ACL only once")
-    yield from _foreign(subject, placed, path)
-    yield from _stateless_first(subject, placed, path)
+    yield from _check_peer_tenants(subject, placed, path)
+    yield from _check_stateless_first(subject, placed, path)
 
 
 @lru_cache(maxsize=MAX_CACHED_TOPOLOGIES)
-def _interface_cache(topology_name: str) -> Latest[tuple[Placed, ...]]:
+def _interface_cache(topology_name: str) -> Latest[tuple[PlacedInterface, ...]]:
     """Return a separate cache for each topology, so that a policy change does not read all nodes."""
-    return Latest(_with_different_acls)
+    return Latest(_find_representatives)
 
 
 def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]]) -> Iterator[Issue]:
     """Check one interface for each combination of tenant, router and ACLs that a policy change affects."""
     affected = {*subject.acls, *(name for section, name in changed if section == "acls")}
-    users: dict[tuple[object, ...], Placed] = {}
+    users: dict[tuple[object, ...], PlacedInterface] = {}
     for placed in _interface_cache(subject.topology.name)(subject.topology.nodes):
         if not affected.isdisjoint(placed.interface.acls):
             router = subject.routers.get(placed.interface.network)
             users.setdefault((placed.node.tenant, router, placed.interface.acls), placed)
     for placed in users.values():
-        yield from interface_acls(subject, placed, (*placed.path, "acls"))
+        yield from check_interface_acls(subject, placed, (*placed.path, "acls"))
 
 
-def _foreign(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
+def _check_peer_tenants(subject: Subject, placed: PlacedInterface, path: Path) -> Iterator[Issue]:
     for name in dict.fromkeys(placed.interface.acls):
         for rule in subject.topology.acls.get(name, ()):
             peer_tenant = _peer_tenant(subject, rule.peer)
@@ -226,7 +229,7 @@ def _foreign(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
                 break
 
 
-def _reachable_tenants(subject: Subject, placed: Placed) -> set[str]:
+def _reachable_tenants(subject: Subject, placed: PlacedInterface) -> set[str]:
     """Return the tenant of an interface, and the tenants that the router of its network connects."""
     name = subject.routers.get(placed.interface.network)
     router = subject.topology.routers.get(name or "")
@@ -241,7 +244,7 @@ def _peer_tenant(subject: Subject, peer: Peer) -> str | None:
     return tenant_of(subject.topology, names[0]) if names else None
 
 
-def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[Issue]:
+def _check_stateless_first(subject: Subject, placed: PlacedInterface, path: Path) -> Iterator[Issue]:
     """Check that no stateless rule follows a stateful rule of the same direction.
 
     The switch always matches stateless rules first, before connection tracking.
@@ -263,7 +266,7 @@ def _stateless_first(subject: Subject, placed: Placed, path: Path) -> Iterator[I
                 return
 
 
-def routed_peers(subject: Subject) -> Iterator[Issue]:
+def check_routed_peers(subject: Subject) -> Iterator[Issue]:
     """Report rules whose peer is in a routed network but has no IP address.
 
     Such a peer is matched by its MAC address, which the router rewrites.
@@ -290,7 +293,7 @@ def routed_peers(subject: Subject) -> Iterator[Issue]:
                     yield Issue(("acls", name, number, key), message, f"add 'ip' to endpoint '{end}'")
 
 
-def _behind_linux_bridges(subject: Subject) -> Iterator[Issue]:
+def _check_linux_bridges(subject: Subject) -> Iterator[Issue]:
     for end, linux in subject.behind_linux_bridges:
         interface = subject.topology.interface(end)
         if interface is not None and interface.acls:
@@ -303,5 +306,6 @@ def _behind_linux_bridges(subject: Subject) -> Iterator[Issue]:
 
 
 HOOKS = CheckHooks(
-    policy=(groups, rules, interfaces, routed_peers), notes=(unused_policy_notes, hidden_rule_notes)
+    policy=(groups, check_rules, interfaces, check_routed_peers),
+    notes=(unused_policy_notes, hidden_rule_notes),
 )

@@ -11,9 +11,9 @@ from vswitchctl.compiler.inputs import LAYOUT, RULE_PLACES, TOPOLOGY, ZONES
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers, switch_ports
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.model.switch import AclSet, Coverage, PortAcl, SwitchPort
-from vswitchctl.topology.queries.hashed_numbers import Names, set_numbers
+from vswitchctl.topology.queries.hashed_numbers import Names, number_acl_sets
 
-_set_numbers = Step(set_numbers, LAYOUT)
+_set_numbers = Step(number_acl_sets, LAYOUT)
 _acl_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, _set_numbers, RULE_PLACES)
 
 

@@ -9,12 +9,12 @@ from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.memo import same
 from vswitchctl.model.document.acl import MAX_RULES, Peer, Rule
-from vswitchctl.model.state.intent import NO_PLACES, Places, places_in
+from vswitchctl.model.state.intent import NO_PLACES, Places, rule_sequence_numbers
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import AclRule, AclSet, AddressTerm
 from vswitchctl.model.topology import Group, Topology
 from vswitchctl.pipeline import fields as f
-from vswitchctl.topology.queries.hashed_numbers import Names, Numbers, hashed
+from vswitchctl.topology.queries.hashed_numbers import HashedNumberAllocator, Names, hash32
 from vswitchctl.topology.queries.vm_references import peer_ends
 
 PROTOCOLS = {
@@ -28,11 +28,11 @@ PROTOCOLS = {
 FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
 
 
-Known = tuple[tuple[object, ...], AclRule]
+CachedRule = tuple[tuple[object, ...], AclRule]
 """A cache entry consists of the inputs of an ACL rule and the rule that was compiled from these inputs."""
 
 
-class _KnownSet(NamedTuple):
+class _CachedSet(NamedTuple):
     """A cached rule set, together with the inputs from which the set was compiled.
 
     - `made_of` contains the number of the set, the sequence numbers of the rules, and the ACLs.
@@ -45,7 +45,7 @@ class _KnownSet(NamedTuple):
     made_of: tuple[object, ...]
     groups: Mapping[str, Group | None]
     conjunctions: frozenset[int] | None
-    rules: Mapping[tuple[str, int], Known]
+    rules: Mapping[tuple[str, int], CachedRule]
     acl_set: AclSet
 
     def holds(self, made_of: tuple[object, ...], topology: Topology) -> bool:
@@ -61,10 +61,10 @@ class AclSets:
     """Compiles ACLs incrementally, and reuses the objects of unchanged rule sets, rules and peers."""
 
     def __init__(self) -> None:
-        self._ends: tuple[object, ...] = ()
+        self._layout: tuple[object, ...] = ()
         self._peers: dict[Peer, tuple[object, tuple[AddressTerm, ...]]] = {}
-        self._sets: dict[Names, _KnownSet] = {}
-        self._found: tuple[AclSet, ...] = ()
+        self._sets: dict[Names, _CachedSet] = {}
+        self._last_result: tuple[AclSet, ...] = ()
 
     def __call__(
         self, topology: Topology, numbers: Mapping[Names, int], places: Places = NO_PLACES
@@ -74,12 +74,12 @@ class AclSets:
         `numbers` and `places` must belong to `topology`.
         """
         layout = topology.name, topology.nodes, topology.networks
-        layout_changed = not same(self._ends, layout)
+        layout_changed = not same(self._layout, layout)
         if layout_changed:
-            self._ends, self._peers = layout, {}
-        conjunctions, sets = Numbers(), dict[Names, _KnownSet]()
+            self._layout, self._peers = layout, {}
+        conjunctions, sets = HashedNumberAllocator(), dict[Names, _CachedSet]()
         for names, number in numbers.items():
-            rule_places = tuple(tuple(places_in(topology.acls, places, name)) for name in names)
+            rule_places = tuple(tuple(rule_sequence_numbers(topology.acls, places, name)) for name in names)
             inputs = number, rule_places, *(topology.acls[name] for name in names)
             cached = self._sets.get(names)
             if (
@@ -92,9 +92,9 @@ class AclSets:
             sets[names] = cached
         self._sets = sets
         acl_sets = tuple(cached.acl_set for cached in sets.values())
-        if not same(self._found, acl_sets):
-            self._found = acl_sets
-        return self._found
+        if not same(self._last_result, acl_sets):
+            self._last_result = acl_sets
+        return self._last_result
 
     def _set(
         self,
@@ -102,12 +102,12 @@ class AclSets:
         names: Names,
         made_of: tuple[object, ...],
         standing: tuple[tuple[int, ...], ...],
-        conjunctions: Numbers,
-    ) -> _KnownSet:
+        conjunctions: HashedNumberAllocator,
+    ) -> _CachedSet:
         """Compile a list of ACLs into a rule set. Reuse each cached rule whose inputs have not changed."""
         previous, rules, groups = (
             self._sets.get(names),
-            dict[tuple[str, int], Known](),
+            dict[tuple[str, int], CachedRule](),
             dict[str, Group | None](),
         )
         conjunction_ids, is_collision_free = set[int](), True
@@ -115,11 +115,11 @@ class AclSets:
             for rule, place in zip(topology.acls[name], numbers, strict=True):
                 number = conjunctions.of(*names, name, place)
                 conjunction_ids.add(number)
-                is_collision_free &= number == hashed(*names, name, place)
+                is_collision_free &= number == hash32(*names, name, place)
                 inputs = rule, self._terms(topology, rule.peer), number
                 cached = previous.rules.get((name, place)) if previous is not None else None
                 if cached is None or cached[0] != inputs:
-                    cached = inputs, _rule(topology, name, rank, place, *inputs)
+                    cached = inputs, _compile_rule(topology, name, rank, place, *inputs)
                 rules[name, place] = cached
                 if rule.peer.group is not None:
                     groups[rule.peer.group] = topology.groups.get(rule.peer.group)
@@ -127,7 +127,7 @@ class AclSets:
         acl_set = None if previous is None else previous.acl_set
         if acl_set is None or acl_set.number != made_of[0] or not same(acl_set.rules, compiled_rules):
             acl_set = AclSet(cast(int, made_of[0]), Owner(topology.name, f"acls/{names[0]}"), compiled_rules)
-        return _KnownSet(
+        return _CachedSet(
             made_of, groups, frozenset(conjunction_ids) if is_collision_free else None, rules, acl_set
         )
 
@@ -141,7 +141,7 @@ class AclSets:
         group = topology.groups.get(peer.group) if peer.group is not None else None
         cached = self._peers.get(peer)
         if cached is None or cached[0] is not group:
-            self._peers[peer] = cached = group, tuple(distinct(peer_terms(topology, peer)))
+            self._peers[peer] = cached = group, tuple(remove_covered_terms(peer_terms(topology, peer)))
         return cached[1]
 
 
@@ -151,7 +151,7 @@ def acl_rules(topology: Topology, acl: str) -> Iterator[AclRule]:
     return iter(acl_set.rules)
 
 
-def _rule(
+def _compile_rule(
     topology: Topology,
     acl: str,
     rank: int,
@@ -189,10 +189,10 @@ def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
     elif kind == "group":
         yield from map(_term, map(address_range, topology.groups[name].addresses))
     for end in peer_ends(topology, peer):
-        yield from _endpoint(topology, end)
+        yield from _endpoint_terms(topology, end)
 
 
-def _endpoint(topology: Topology, end: str) -> Iterator[AddressTerm]:
+def _endpoint_terms(topology: Topology, end: str) -> Iterator[AddressTerm]:
     """Yield the declared IP addresses of an interface, or its MAC address if it has no IP address."""
     interface = topology.interface(end)
     if interface is not None and interface.ip:
@@ -205,7 +205,7 @@ def _term(found: Range) -> AddressTerm:
     return AddressTerm(found.version, found.address, found.mask)
 
 
-def distinct(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
+def remove_covered_terms(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
     """Return the sorted prefixes, omitting each prefix that another prefix contains.
 
     Adjacent prefixes are not merged, so that adding an address does not change its neighbours.

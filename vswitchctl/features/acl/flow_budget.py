@@ -77,7 +77,7 @@ def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[A
     return tuple(costs)
 
 
-def over_budget(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:
+def check_acl_costs(costs: Iterable[AclCost], place: Callable[[Path], Place]) -> Iterator[Finding]:
     """Yield an error for each ACL that needs too many flows.
 
     `place` returns the file and the line of an entry in the topology.
@@ -126,7 +126,7 @@ def _measure_acls(topology: Topology) -> Usage:
 _BUDGET = EntityBudget(
     maximum=MAX_FLOWS_PER_ACL,
     measure=lambda topology: {cost.name: cost.flows for cost in acl_costs(topology)},
-    check=lambda topology, names, place: over_budget(acl_costs(topology, names), place),
+    check=lambda topology, names, place: check_acl_costs(acl_costs(topology, names), place),
 )
 
 _LIMIT = FlowLimit(

@@ -29,7 +29,7 @@ LOG = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Logged:
+class _LoggingRule:
     """An ACL rule with logging enabled. `interfaces` maps conntrack zones to interface names."""
 
     topology: str
@@ -40,7 +40,7 @@ class _Logged:
     source: str | None = None
 
 
-class _Rate:
+class _TokenBucket:
     """A token bucket that holds one second of log lines, like the committed bucket of RFC 2697.
 
     `left_out` counts the lines that were suppressed since the last written line.
@@ -48,12 +48,12 @@ class _Rate:
 
     def __init__(self, now: float) -> None:
         self._tokens: float | None = None
-        self._then = now
+        self._refilled_at = now
         self.left_out = 0
 
     def allows(self, rate: int, now: float) -> bool:
-        tokens = rate if self._tokens is None else self._tokens + (now - self._then) * rate
-        self._then = now
+        tokens = rate if self._tokens is None else self._tokens + (now - self._refilled_at) * rate
+        self._refilled_at = now
         self._tokens = min(tokens, rate)
         if self._tokens < 1:
             self.left_out += 1
@@ -78,8 +78,8 @@ class AclLog:
         self._read = read
         self._clock = clock
         self._intent: Intent | None = None
-        self._rules: dict[int, _Logged] = {}
-        self._rates: dict[tuple[int, bytes], _Rate] = {}
+        self._rules: dict[int, _LoggingRule] = {}
+        self._rates: dict[tuple[int, bytes], _TokenBucket] = {}
         self.journal = journal or Journal()
         self._last = 0
 
@@ -88,7 +88,7 @@ class AclLog:
         logged = self._rule(packet.cookie)
         if logged is not None and logged.rule.log is not None:
             now = self._clock()
-            rate = self._rates.setdefault((packet.cookie, packet.share), _Rate(now))
+            rate = self._rates.setdefault((packet.cookie, packet.share), _TokenBucket(now))
             if rate.allows(logged.rule.log.rate, now):
                 self._write(logged, packet, rate.left_out)
                 rate.left_out = 0
@@ -103,10 +103,10 @@ class AclLog:
         if after > self._last:
             after = 0
         self.journal.wait(lambda: self._last > after, timeout)
-        lines = (_line(event) for event in self.journal.of_acls())
+        lines = (_line_from_event(event) for event in self.journal.of_acls())
         return tuple(line for line in lines if line.number > after)
 
-    def _rule(self, number: int) -> _Logged | None:
+    def _rule(self, number: int) -> _LoggingRule | None:
         """Return the ACL rule with this cookie. Use the cached rules if the database cannot be read."""
         try:
             intent = self._read()
@@ -118,7 +118,7 @@ class AclLog:
                 self._rates = {key: rate for key, rate in self._rates.items() if key[0] in self._rules}
         return self._rules.get(number)
 
-    def _write(self, logged: _Logged, packet: PacketIn, left_out: int) -> None:
+    def _write(self, logged: _LoggingRule, packet: PacketIn, left_out: int) -> None:
         number = self._last + 1
         fields: dict[str, FieldValue] = {
             "line": number, "acl": logged.acl, "rule": logged.number, "verdict": logged.rule.action,
@@ -129,19 +129,19 @@ class AclLog:
         }  # fmt: skip
         self._last = number
         entity = f"acls/{logged.acl}"
-        event = NewEvent(EventKind.ACL_LOG, _words(fields), logged.topology, entity, fields)
+        event = NewEvent(EventKind.ACL_LOG, _format_message(fields), logged.topology, entity, fields)
         self.journal.record_all((event,), packet.share)
         extra = {"topology": logged.topology, "entity": entity, "bridge": packet.bridge}
-        LOG.info("%s", _pairs(logged.topology, fields), extra=extra)
+        LOG.info("%s", _format_pairs(logged.topology, fields), extra=extra)
 
 
-def _words(fields: Mapping[str, FieldValue]) -> str:
+def _format_message(fields: Mapping[str, FieldValue]) -> str:
     return (
         "rule {rule} of ACL {acl} matched a packet ({verdict} {direction}) on interface {interface}: {packet}"
     ).format_map(fields)
 
 
-def _line(event: EventView) -> AclLogLine:
+def _line_from_event(event: EventView) -> AclLogLine:
     fields: dict[str, Any] = {name: value for name, value in event.fields.items() if name != "line"}
     fields["source"] = fields["source"] or None
     return AclLogLine(number=int(event.fields["line"]), time=event.time, topology=event.topology, **fields)
@@ -152,10 +152,10 @@ def line_text(line: AclLogLine) -> str:
 
     Free text from the topology is quoted and escaped, so that such text cannot forge a log line.
     """
-    return _pairs(line.topology, line.model_dump(exclude={"number", "time", "topology"}))
+    return _format_pairs(line.topology, line.model_dump(exclude={"number", "time", "topology"}))
 
 
-def _pairs(topology: str, fields: Mapping[str, Any]) -> str:
+def _format_pairs(topology: str, fields: Mapping[str, Any]) -> str:
     pairs = {
         "acl": f"{topology}/{fields['acl']}",
         **{name: fields[name] for name in ("rule", "verdict", "direction", "interface", "bridge")},
@@ -167,12 +167,12 @@ def _pairs(topology: str, fields: Mapping[str, Any]) -> str:
     return " ".join(f"{key}={value}" for key, value in pairs.items() if value not in ("", '""', 0))
 
 
-def _logged_rules(intent: Intent) -> dict[int, _Logged]:
+def _logged_rules(intent: Intent) -> dict[int, _LoggingRule]:
     rules = {}
     for name, stored in intent.items():
         interfaces = {zone: end for end, zone in stored.zones.items()}
         for acl, number, rule, cookie in rules_of(stored.topology, stored.places):
             if rule.log is not None:
                 source = stored.source(f"acls/{acl}", number)
-                rules[cookie] = _Logged(name, acl, number, rule, interfaces, source)
+                rules[cookie] = _LoggingRule(name, acl, number, rule, interfaces, source)
     return rules

@@ -15,8 +15,8 @@ from typing import Final
 
 from vswitchctl.model.document.acl import Peer, Rule
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.queries.acl_verdicts import BITS, parsed
-from vswitchctl.topology.queries.traffic_classes import NUMBERS, spans
+from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, parse_ip_address
+from vswitchctl.topology.queries.traffic_classes import PROTOCOL_NUMBERS, spans
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_members
 
 Ranges = tuple[tuple[int, int], ...]
@@ -87,7 +87,7 @@ def _services(
 ) -> Ranges:
     if protocol == "any":
         return ((0, 256 * SERVICES_PER_PROTOCOL - 1),)
-    base = int(NUMBERS.get(str(protocol), protocol)) * SERVICES_PER_PROTOCOL
+    base = int(PROTOCOL_NUMBERS.get(str(protocol), protocol)) * SERVICES_PER_PROTOCOL
     values = spans(ports if icmp_type is None else (icmp_type,))
     if not values:
         return ((base, base + SERVICES_PER_PROTOCOL - 1),)
@@ -107,7 +107,7 @@ class PeerAddresses:
     def __init__(self, topology: Topology, version: int) -> None:
         self._topology = topology
         self._version = version
-        self._all_addresses: Ranges = ((0, (1 << BITS[version]) - 1),)
+        self._all_addresses: Ranges = ((0, (1 << ADDRESS_BITS[version]) - 1),)
         self._symbols: dict[str | Peer, int] = {}
         self._addresses_read = 0
         self._numbers: dict[Peer, int] = {}
@@ -204,8 +204,8 @@ class PeerAddresses:
         for text in subnets:
             self._addresses_read += 1
             address, _, length = text.partition("/")
-            version, number = parsed(address)
+            version, number = parse_ip_address(address)
             if version == self._version:
-                size = 1 << (BITS[version] - int(length)) if length else 1
+                size = 1 << (ADDRESS_BITS[version] - int(length)) if length else 1
                 first = number - number % size
                 yield first, first + size - 1

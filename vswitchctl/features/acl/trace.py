@@ -33,7 +33,7 @@ ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
 CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})
 COMMIT_TABLES = frozenset({COMMIT_FROM.id, COMMIT_TO.id})
 POLICY = ACL_TABLES | COMMIT_TABLES
-_ONE_WAY = (
+_ASYMMETRIC_PATH_REMEDY = (
     "if the other direction of the connection takes a different path, allow the traffic with rules that "
     "have 'stateful: false'"
 )
@@ -79,11 +79,11 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
     if not rules:
         text = f"blocked: the ACLs of {end} allow only IP and ARP"
     else:
-        text = _without_rule(context, number, end, "inbound" if inbound else "outbound")
+        text = _explain_implicit_verdict(context, number, end, "inbound" if inbound else "outbound")
     return context.stage_at(kind, number, text + (context.line(owner) if is_dropped else ""), owner)
 
 
-def _without_rule(context: Context, number: int, end: str, direction: str) -> str:
+def _explain_implicit_verdict(context: Context, number: int, end: str, direction: str) -> str:
     """Explain an ACL verdict that comes from a default or from the connection state, and not from a rule."""
     step = context.walk.steps[number]
     names = context.names(number).sets.get(context.walk.register(ACL_SET, number), "").split(" + ")
@@ -135,7 +135,7 @@ def _explain_drop(drop: Drop) -> Decision:
     if step.priority:
         state = match_words(step.match, origins.names.of_bridge(step.bridge))
         sentence = f"blocked at endpoint {end}, because the state of the packet's connection is '{state}'"
-        advice = [_ONE_WAY] if "invalid" in state.split(" and ") else []
+        advice = [_ASYMMETRIC_PATH_REMEDY] if "invalid" in state.split(" and ") else []
         return Decision(verdict, "; ".join([sentence + line, *advice]), number)
     return Decision(
         verdict, f"blocked by the ACLs of {end}: no {direction} rule allows the packet" + line, number

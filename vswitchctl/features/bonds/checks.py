@@ -9,7 +9,7 @@ from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 
-def bonds(subject: Subject) -> Iterator[Issue]:
+def check_bonds(subject: Subject) -> Iterator[Issue]:
     """Check that each bond lists its interfaces, is not shared with the host and is on no remote switch."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink | Lan):
@@ -44,4 +44,4 @@ def bonds(subject: Subject) -> Iterator[Issue]:
                 yield Issue(("nodes", end, "interface"), message, remedy)
 
 
-HOOKS = CheckHooks(layout=(bonds,))
+HOOKS = CheckHooks(layout=(check_bonds,))

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks, RunningHost
-from vswitchctl.drivers.conntrack.zone_limits import limits_of
-from vswitchctl.features.conntrack.zone_limits import users_of
+from vswitchctl.drivers.conntrack.zone_limits import read_zone_limits
+from vswitchctl.features.conntrack.zone_limits import find_zone_owners
 from vswitchctl.model.state.conntrack import ZoneCount
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 
-SETTINGS = {
+RESIZE_COMMANDS = {
     "netdev": "ovs-appctl dpctl/ct-set-maxconns SIZE",
     "system": "sysctl -w net.netfilter.nf_conntrack_max=SIZE",
 }
 """These commands raise the size of the conntrack table, for each datapath type."""
 
 
-def full_interface(owner: Owner, zone: ZoneCount, datapath: str, source: str | None) -> FindingView:
+def connection_limit_warning(owner: Owner, zone: ZoneCount, datapath: str, source: str | None) -> FindingView:
     """Return the warning for an interface that has reached its connection limit.
 
     `source` is the 'file:line' at which the interface is declared, if known.
@@ -36,7 +36,7 @@ def full_interface(owner: Owner, zone: ZoneCount, datapath: str, source: str | N
         remedy=(
             f"list the connections with 'vswitchctl conns {end}'. Each interface is limited to a "
             "fraction of the connection table. To allow more connections, choose a larger SIZE for "
-            f"the table and run: {SETTINGS[datapath]}"
+            f"the table and run: {RESIZE_COMMANDS[datapath]}"
         ),
         topology=owner.topology,
         entity=owner.entity,
@@ -46,12 +46,12 @@ def full_interface(owner: Owner, zone: ZoneCount, datapath: str, source: str | N
 
 def _check_connection_limits(host: RunningHost) -> Iterator[FindingView]:
     """Warn of each interface that has reached its limit of connections."""
-    owners = {zone: user.owner for zone, user in users_of(host.intent, host.name).items()}
-    for datapath in bridge_of_each(host.desired.ovs.bridges):
-        for zone, limit in sorted(limits_of(datapath, host.appctl).items()):
+    owners = {zone: user.owner for zone, user in find_zone_owners(host.intent, host.name).items()}
+    for datapath in bridge_by_datapath(host.desired.ovs.bridges):
+        for zone, limit in sorted(read_zone_limits(datapath, host.appctl).items()):
             if limit.full and (owner := owners.get(zone)) is not None:
                 source = host.intent[owner.topology].sources.get(owner.entity)
-                yield full_interface(owner, limit, datapath, source)
+                yield connection_limit_warning(owner, limit, datapath, source)
 
 
 HOOKS = DoctorHooks(switch_checks=(_check_connection_limits,))

@@ -15,21 +15,21 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, partial
 
-from vswitchctl.drivers.conntrack.dump import connections_in
+from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.nat.outdated_connections import changed_translations
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
-from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, NUMBERS, Connection
+from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, IP_PROTOCOL_NUMBERS, Connection
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.reused_zones import bridge_of_each
-from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parsed
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
+from vswitchctl.topology.queries.acl_verdicts import Acls, Rulings, parse_ip_address
 from vswitchctl.topology.queries.traffic_classes import Traffic
 from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends, peer_members
 from vswitchctl.worker import Worker
@@ -51,12 +51,12 @@ def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
     return zones
 
 
-def tightened(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dict[int, str]:
+def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dict[int, str]:
     """Return the interfaces whose ACLs may have become stricter, keyed by conntrack zone.
 
     `before` is the previous topology, or None if the previous topology is unknown.
     """
-    same_peers = before is not None and _peers(before) == _peers(now)
+    same_peers = before is not None and _peer_sections(before) == _peer_sections(now)
     changed = {
         name
         for name, rules in now.acls.items()
@@ -76,7 +76,7 @@ def tightened(before: Topology | None, now: Topology, zones: ZonesByAcls) -> dic
     return affected
 
 
-def _peers(topology: Topology) -> tuple[object, ...]:
+def _peer_sections(topology: Topology) -> tuple[object, ...]:
     """Return the sections of a topology to which an ACL rule can refer.
 
     The result is a tuple, because a tuple comparison skips elements that are the same object.
@@ -84,7 +84,7 @@ def _peers(topology: Topology) -> tuple[object, ...]:
     return topology.groups, topology.networks, topology.nodes
 
 
-def revoked(
+def find_revoked_connections(
     topology: Topology, ends: Mapping[int, str], connections: Iterable[Connection]
 ) -> Iterator[Connection]:
     """Yield the connections that the current ACLs would deny as new connections.
@@ -92,7 +92,7 @@ def revoked(
     `ends` maps each conntrack zone to its interface.
     """
     # Evaluate the ACLs lazily, because most changes affect no open UDP connection.
-    rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_knows_macs, topology))
+    rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_has_mac_peers, topology))
     for connection in connections:
         end = ends.get(connection.zone)
         interface = None if end is None else topology.interface(end)
@@ -100,14 +100,18 @@ def revoked(
             continue
         rulings = rulings_of()
         inward = not connection.mark & FROM_PORT
-        version, peer = parsed(connection.original.source if inward else connection.original.destination)
-        traffic = Traffic("", version, NUMBERS[connection.protocol], connection.original.destination_port)
+        version, peer = parse_ip_address(
+            connection.original.source if inward else connection.original.destination
+        )
+        traffic = Traffic(
+            "", version, IP_PROTOCOL_NUMBERS[connection.protocol], connection.original.destination_port
+        )
         ruling = rulings.opens(interface.acls, traffic, inward=inward, peer=rulings.bits(version, peer))
         if not ruling.passes:
             yield connection
 
 
-def _knows_macs(topology: Topology, acls: Acls) -> bool:
+def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
     """Check whether a rule of these ACLs has a peer without an IP address.
 
     Flows match such a peer by its MAC address, which conntrack entries do not contain.
@@ -158,7 +162,7 @@ class RevokedConnections(Worker, Watcher):
                 before = None if previous is None else previous.topology
                 if is_edited or _has_joining_peers(stored.topology):
                     zones = self._zones[name](stored, self._loop.host)
-                    self._end(stored, tightened(before, stored.topology, zones))
+                    self._end(stored, find_tightened_zones(before, stored.topology, zones))
                 self._end_translated(stored, before)
             self._seen[name] = stored
         for name in self._seen.keys() - applied.keys():
@@ -167,11 +171,13 @@ class RevokedConnections(Worker, Watcher):
     def _end(self, stored: Stored, zones: Mapping[int, str]) -> None:
         if not zones:
             return
-        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+        for datapath, bridge in bridge_by_datapath(
+            self._loop.snapshot().last_pass.desired.ovs.bridges
+        ).items():
             table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)
-            for connection in revoked(
-                stored.topology, zones, connections_in(zones, datapath, self._appctl, "udp")
+            for connection in find_revoked_connections(
+                stored.topology, zones, dump_connections(zones, datapath, self._appctl, "udp")
             ):
                 ended[connection.zone].append(connection._replace(mark=connection.mark | ENDED))
             for zone, connections in ended.items():
@@ -188,10 +194,12 @@ class RevokedConnections(Worker, Watcher):
         routers = {stored.zones[f"routers/{name}"]: (name, translations) for name, translations in changed}
         if not routers or not nodes_at(stored, self._loop.host):
             return
-        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+        for datapath, bridge in bridge_by_datapath(
+            self._loop.snapshot().last_pass.desired.ovs.bridges
+        ).items():
             table = Conntrack(datapath, bridge, self._loop.openflow, self._appctl)
             ended = defaultdict[int, list[Connection]](list)
-            for connection in connections_in(routers, datapath, self._appctl):
+            for connection in dump_connections(routers, datapath, self._appctl):
                 if connection.zone in routers and not routers[connection.zone][1].has(connection):
                     ended[connection.zone].append(connection)
             for zone, connections in ended.items():

@@ -12,7 +12,7 @@ from vswitchctl.drivers.conntrack.fragments import allow_small_fragments
 from vswitchctl.errors import UserError
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -40,7 +40,9 @@ class SmallFragments(Worker, Watcher):
             self.wake()
 
     def _is_needed(self, done: Pass) -> bool:
-        return bool(self._loop.snapshot().zone_users) and "netdev" in bridge_of_each(done.desired.ovs.bridges)
+        return bool(self._loop.snapshot().zone_users) and "netdev" in bridge_by_datapath(
+            done.desired.ovs.bridges
+        )
 
     def _look(self) -> float | None:
         """Lower the minimum fragment size if needed, and return the seconds until the next run.
@@ -53,7 +55,7 @@ class SmallFragments(Worker, Watcher):
         try:
             allow_small_fragments(self._appctl)
         except UserError as error:  # The userspace datapath exists only while it has at least one bridge.
-            log_context = {"bridge": bridge_of_each(last_pass.desired.ovs.bridges)["netdev"]}
+            log_context = {"bridge": bridge_by_datapath(last_pass.desired.ovs.bridges)["netdev"]}
             LOG.debug(
                 "cannot lower the minimum IP fragment size of the userspace datapath: %s",
                 error,

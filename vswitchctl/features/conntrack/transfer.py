@@ -9,18 +9,18 @@ from uuid import uuid4
 
 from pydantic import ValidationError
 
-from vswitchctl.cluster.api_errors import error_of
+from vswitchctl.cluster.api_errors import error_from_response
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, select_transferable
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import NotFound, Unreachable
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 
-LEAVING = "/api/v1/connections/leaving"
+TRANSFER_PATH = "/api/v1/connections/leaving"
 
 MAX_READINGS = 64
 """The sender caches at most this many conntrack snapshots, one for each interface.
@@ -47,22 +47,22 @@ def request_connections(
     reply, and NotFound if the host does not track the interface.
     """
     query = ("topology", topology), ("interface", interface), ("since", since)
-    response = peers.open(host, Question(LEAVING, query))
+    response = peers.open(host, PeerRequest(TRANSFER_PATH, query))
     try:
         content = response.read()
         if response.is_error:
-            raise error_of(response)
+            raise error_from_response(response)
         reading = Leaving.model_validate_json(content)
         return reading, select_transferable(reading.lines, reading.gone)
     except ValidationError as error:
-        raise _strange(host, f"{counted(error.error_count(), 'validation error')}") from error
+        raise _unreadable_reply_error(host, f"{counted(error.error_count(), 'validation error')}") from error
     except ValueError as error:
-        raise _strange(host, str(error)) from error
+        raise _unreadable_reply_error(host, str(error)) from error
     finally:
         response.close()
 
 
-def _strange(host: str, reason: str) -> Unreachable:
+def _unreadable_reply_error(host: str, reason: str) -> Unreachable:
     return Unreachable(
         f"host '{host}' sent connections in a format that this host cannot read: {reason}",
         "install the same version of vswitchctl on both hosts",

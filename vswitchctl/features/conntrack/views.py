@@ -8,18 +8,18 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.path import Appctl
-from vswitchctl.drivers.conntrack.dump import connections_in
+from vswitchctl.drivers.conntrack.dump import dump_connections
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.errors import UserError
 from vswitchctl.features.conntrack.zone_users import Translates, ZoneUser, translating_routers, zone_users
 from vswitchctl.model.state.conntrack import ENDED, Connection, Ends
 from vswitchctl.model.views.connections import ConnectionQuery, ConnectionView, EndsView, FlushView
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 
 MAX_CONNECTIONS = 20_000
 """An API reply contains at most this many connections. Each connection needs about 2 KiB of memory."""
 
-PORTED = frozenset({"tcp", "udp", "udplite", "sctp", "dccp"})
+PROTOCOLS_WITH_PORTS = frozenset({"tcp", "udp", "udplite", "sctp", "dccp"})
 
 
 class ConnectionFilter:
@@ -41,7 +41,7 @@ class ConnectionFilter:
             return False
         sides = connection.original, connection.reply
         if self._port is not None and not (
-            connection.protocol in PORTED
+            connection.protocol in PROTOCOLS_WITH_PORTS
             and any(self._port in (side.source_port, side.destination_port) for side in sides)
         ):
             return False
@@ -62,7 +62,7 @@ def _network(text: str) -> IPv4Network | IPv6Network:
 
 
 def _ends_view(ends: Ends, protocol: str) -> EndsView:
-    has_ports = protocol in PORTED
+    has_ports = protocol in PROTOCOLS_WITH_PORTS
     identifier, kind, code = ends.icmp or (None, None, None)
     return EndsView(
         source=ends.source, destination=ends.destination,
@@ -112,7 +112,7 @@ class ConnectionService:
         Raise NotFound for an unknown name, UserError for an invalid or too broad query, and Unreachable if
         the connections cannot be read.
         """
-        matches = sorted(self._found(self._names(), query), key=_order)
+        matches = sorted(self._find_connections(self._names(), query), key=_sort_key)
         return tuple(connection_view(user, match.opened) for _, user, match in matches)
 
     def flush(self, query: ConnectionQuery) -> FlushView:
@@ -127,8 +127,8 @@ class ConnectionService:
                 "select the connections with a filter, such as a topology, tenant, interface or address",
             )
         names = self._names()
-        matches = list(self._found(names, query))
-        bridges = bridge_of_each(names.bridges)
+        matches = list(self._find_connections(names, query))
+        bridges = bridge_by_datapath(names.bridges)
         zones = sorted(zone_users(names, query)) if query.whole_zones else []
         for bridge in bridges.values() if zones else ():
             self._openflow.flush_zones(bridge, zones)
@@ -146,16 +146,16 @@ class ConnectionService:
         )
         return FlushView(flushed=flushed, left=remaining, reason=reason if remaining else "")
 
-    def _found(self, names: HostNames, query: ConnectionQuery) -> Iterator[InterfaceConnection]:
+    def _find_connections(self, names: HostNames, query: ConnectionQuery) -> Iterator[InterfaceConnection]:
         """Yield the connections that match a query. Raise UserError if more than MAX_CONNECTIONS match."""
         users, matches_filter = zone_users(names, query), ConnectionFilter(query)
         routers = translating_routers(names, query, self._translates)
         count = 0
-        for datapath, topologies in _kinds(names).items():
+        for datapath, topologies in _topologies_by_datapath(names).items():
             stored_by_zone = {zone: user.stored for zone, user in users.items()}
             stored_by_zone |= {zone: router.stored for zone, router in routers.items()}
             zones = {zone for zone, stored in stored_by_zone.items() if stored.topology.name in topologies}
-            for connection in connections_in(zones, datapath, self._appctl):
+            for connection in dump_connections(zones, datapath, self._appctl):
                 router = routers.get(connection.zone)
                 user = users.get(connection.zone) if router is None else router.user(connection)
                 if connection.zone in zones and user is not None and matches_filter(connection):
@@ -168,7 +168,7 @@ class ConnectionService:
                     yield datapath, user, connection
 
 
-def _kinds(names: HostNames) -> dict[str, set[str]]:
+def _topologies_by_datapath(names: HostNames) -> dict[str, set[str]]:
     """Map each datapath type to the topologies that use it. Each datapath has its own conntrack table."""
     topologies: dict[str, set[str]] = defaultdict(set)
     for spec in (spec for spec in names.bridges.values() if not spec.far):
@@ -176,6 +176,6 @@ def _kinds(names: HostNames) -> dict[str, set[str]]:
     return dict(sorted(topologies.items()))
 
 
-def _order(match: InterfaceConnection) -> tuple[object, ...]:
+def _sort_key(match: InterfaceConnection) -> tuple[object, ...]:
     _, user, connection = match
     return user.stored.topology.name, user.end, connection.protocol, tuple(map(str, connection.original[:5]))

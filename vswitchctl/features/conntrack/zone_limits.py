@@ -29,21 +29,21 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
 
-TENANT, INTERFACE = 2, 8
+TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
 """The size of the conntrack table is divided by these numbers to limit one tenant and one interface."""
 
-FEW = 256
+BASE_WEIGHT = 256
 """Each interface counts as having this many extra connections when free conntrack entries are distributed.
 
 An idle interface therefore also gets a part of the free entries.
 """
 
-LOOK_SECONDS = 10.0
+UPDATE_INTERVAL = 10.0
 """The size of the conntrack table is polled at this interval in seconds, because a change causes no event."""
 
 SETTLE_SECONDS = 0.5
@@ -53,14 +53,14 @@ A new switch or interface has no limit during this delay.
 """
 
 
-class User(NamedTuple):
+class ZoneOwner(NamedTuple):
     """The interface or NAT router that uses a conntrack zone, together with its tenant."""
 
     owner: Owner
     tenant: str
 
 
-def users_of(intent: Intent, host: str) -> dict[int, User]:
+def find_zone_owners(intent: Intent, host: str) -> dict[int, ZoneOwner]:
     """Map each conntrack zone on a host to the interface or NAT router that uses the zone."""
     users = {}
     for name, stored in intent.items():
@@ -69,15 +69,15 @@ def users_of(intent: Intent, host: str) -> dict[int, User]:
             node = split_end(end)[0]
             if node in local_nodes:
                 tenant = str(getattr(stored.topology.nodes[node], "tenant", ""))
-                users[zone] = User(Owner(name, f"interfaces/{end}"), tenant)
+                users[zone] = ZoneOwner(Owner(name, f"interfaces/{end}"), tenant)
         for router, declared in stored.topology.routers.items() if local_nodes else ():
             zone = stored.zones.get(f"routers/{router}", 0)
             if zone:
-                users[zone] = User(Owner(name, f"routers/{router}"), declared.tenant)
+                users[zone] = ZoneOwner(Owner(name, f"routers/{router}"), declared.tenant)
     return users
 
 
-def shares(
+def calculate_zone_limits(
     table: int, tenants: Mapping[int, str], used: Mapping[int, int], routers: Set[int] = frozenset()
 ) -> dict[int, int]:
     """Return the connection limit of each conntrack zone.
@@ -92,18 +92,18 @@ def shares(
     zones: dict[str, list[int]] = {}
     for zone, tenant in sorted(tenants.items()):
         zones.setdefault(tenant, []).append(zone)
-    if len(zones) < 2 or table < INTERFACE:
+    if len(zones) < 2 or table < INTERFACE_DIVISOR:
         return {}
     limits = {}
     for tenant_zones in zones.values():
-        reserved = table // TENANT // 2 // len(tenant_zones)
+        reserved = table // TENANT_DIVISOR // 2 // len(tenant_zones)
         allocated = {zone: max(reserved, used.get(zone, 0)) for zone in tenant_zones}
-        free = max(0, table // TENANT - sum(allocated.values()))
-        weights = {zone: used.get(zone, 0) + FEW for zone in tenant_zones}
+        free = max(0, table // TENANT_DIVISOR - sum(allocated.values()))
+        weights = {zone: used.get(zone, 0) + BASE_WEIGHT for zone in tenant_zones}
         total = sum(weights.values())
         limits.update({zone: allocated[zone] + free * weights[zone] // total for zone in tenant_zones})
     return {
-        zone: min(table // (TENANT if zone in routers else INTERFACE), limit)
+        zone: min(table // (TENANT_DIVISOR if zone in routers else INTERFACE_DIVISOR), limit)
         for zone, limit in limits.items()
     }
 
@@ -116,11 +116,11 @@ class ZoneLimiter(Worker, Watcher):
         self._read = read
         self._loop = loop
         self._appctl = appctl
-        self._given: dict[str, set[int]] = {}
+        self._limited_zones: dict[str, set[int]] = {}
         self._full: set[Owner] = set()
-        self._unable: set[str] = set()
-        self._users = Latest(users_of, lambda intent, _: chain(*map(zone_parts, intent.values())))
-        self._shared: Mapping[int, User] | None = None
+        self._unsupported_datapaths: set[str] = set()
+        self._users = Latest(find_zone_owners, lambda intent, _: chain(*map(zone_parts, intent.values())))
+        self._last_users: Mapping[int, ZoneOwner] | None = None
         self._due = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
@@ -138,19 +138,23 @@ class ZoneLimiter(Worker, Watcher):
         """
         users = self._users(self._read(), self._loop.host)
         now = time.monotonic()
-        if users is self._shared and now < self._due:
+        if users is self._last_users and now < self._due:
             return self._due - now
-        self._shared, self._due = None, now + LOOK_SECONDS
+        self._last_users, self._due = None, now + UPDATE_INTERVAL
         tenants = {zone: user.tenant for zone, user in users.items()}
         routers = {zone for zone, user in users.items() if user.owner.entity.startswith("routers/")}
         full: dict[Owner, int] = {}
-        for datapath, bridge in bridge_of_each(self._loop.snapshot().last_pass.desired.ovs.bridges).items():
+        for datapath, bridge in bridge_by_datapath(
+            self._loop.snapshot().last_pass.desired.ovs.bridges
+        ).items():
             limits = ZoneLimits(datapath, self._appctl)
             try:
-                counts = self._share(limits, self._given.setdefault(datapath, set()), tenants, routers)
+                counts = self._share(
+                    limits, self._limited_zones.setdefault(datapath, set()), tenants, routers
+                )
             except UserError as error:
-                if datapath not in self._unable:
-                    self._unable.add(datapath)
+                if datapath not in self._unsupported_datapaths:
+                    self._unsupported_datapaths.add(datapath)
                     LOG.warning(
                         (
                             "cannot set connection limits on datapath '%s', so one tenant can fill the "
@@ -162,9 +166,9 @@ class ZoneLimiter(Worker, Watcher):
                     )
             else:
                 full |= {users[zone].owner: count.most for zone, count in counts.items() if count.full}
-        self._tell(full)
-        self._shared = users
-        return LOOK_SECONDS
+        self._warn_of_full_zones(full)
+        self._last_users = users
+        return UPDATE_INTERVAL
 
     def _share(
         self, limits: ZoneLimits, given: set[int], tenants: Mapping[int, str], routers: Set[int]
@@ -174,7 +178,7 @@ class ZoneLimiter(Worker, Watcher):
         `given` contains the zones that this worker has limited, and is updated in place.
         """
         counts = limits.read()
-        new_limits = shares(
+        new_limits = calculate_zone_limits(
             limits.table(), tenants, {zone: count.used for zone, count in counts.items()}, routers
         )
         old_limits = {zone: count.most for zone, count in counts.items()}
@@ -188,7 +192,7 @@ class ZoneLimiter(Worker, Watcher):
             if zone in new_limits
         }
 
-    def _tell(self, full: dict[Owner, int]) -> None:
+    def _warn_of_full_zones(self, full: dict[Owner, int]) -> None:
         """Log a warning for each interface that has newly reached its connection limit."""
         for owner in full.keys() - self._full:
             LOG.warning(

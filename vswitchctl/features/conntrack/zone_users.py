@@ -15,8 +15,8 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.connections import ConnectionQuery
-from vswitchctl.topology.nearest import one_of
-from vswitchctl.topology.queries.nat import lone_addresses
+from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards
 
 
 @dataclass(frozen=True)
@@ -86,7 +86,7 @@ def translating_routers(
     NotFound if the query names an unknown topology.
     """
     routers = {}
-    for stored in _topologies(names, query):
+    for stored in _selected_topologies(names, query):
         topology = stored.topology
         shared = {router.name for router in shared_routers(topology)}
         for name, router in topology.routers.items():
@@ -94,7 +94,7 @@ def translating_routers(
             if zone is None or not local_nodes:
                 continue
             is_active = name not in shared or translates(topology.name, router.outside or "")
-            floating = set(lone_addresses(topology, router).values())
+            floating = set(find_floating_ips_without_forwards(topology, router).values())
             users = (
                 ZoneUser(stored, end, zone, name)
                 for end, interface in topology.endpoints().items()
@@ -103,18 +103,18 @@ def translating_routers(
                 or (end in floating and split_end(end)[0] in local_nodes)
             )
             selected = {
-                address: user for user in users if _is_asked(user, query) for address in user.addresses
+                address: user for user in users if _matches_query(user, query) for address in user.addresses
             }
             if selected:
                 routers[zone] = TranslatingRouter(stored, selected)
     return routers
 
 
-def _topologies(names: HostNames, query: ConnectionQuery) -> list[Stored]:
+def _selected_topologies(names: HostNames, query: ConnectionQuery) -> list[Stored]:
     return list(names.intent.values()) if query.topology is None else [names.topology(query.topology)]
 
 
-def _is_asked(user: ZoneUser, query: ConnectionQuery) -> bool:
+def _matches_query(user: ZoneUser, query: ConnectionQuery) -> bool:
     return (
         (query.interface is None or _is_named(user, query.interface, user.end, split_end(user.end)[0]))
         and (query.tenant is None or _is_named(user, query.tenant, user.tenant))
@@ -127,14 +127,14 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
 
     Raise NotFound if the query contains an unknown name.
     """
-    topologies = _topologies(names, query)
+    topologies = _selected_topologies(names, query)
     for text, find in ((query.tenant, names.tenant), (query.network, names.network)):
         if text is not None:
             find(text)
     users = [
         ZoneUser(stored, end, zone)
         for stored in topologies
-        for end, zone in _interfaces(stored)
+        for end, zone in _interface_zones(stored)
         # Skip the interfaces of other hosts, because another host may use the same zone number.
         if split_end(end)[0] in names.here[stored.topology.name]
     ]
@@ -142,11 +142,11 @@ def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
     if name is not None:
         users = [user for user in users if _is_named(user, name, user.end, split_end(user.end)[0])]
         if not users and not translating_routers(names, query, lambda *_: True):
-            raise _no_interface(names, name)
-    return {user.zone: user for user in users if _is_asked(user, query)}
+            raise _untracked_interface_error(names, name)
+    return {user.zone: user for user in users if _matches_query(user, query)}
 
 
-def _interfaces(stored: Stored) -> Iterator[tuple[str, int]]:
+def _interface_zones(stored: Stored) -> Iterator[tuple[str, int]]:
     """Yield the name and the conntrack zone of each interface that has ACLs."""
     return ((end, zone) for end, zone in stored.zones.items() if not end.startswith("routers/"))
 
@@ -157,7 +157,7 @@ def _is_named(user: ZoneUser, text: str, *names: str) -> bool:
     return name in names and (not slash or topology == user.stored.topology.name)
 
 
-def _no_interface(names: HostNames, text: str) -> NotFound:
+def _untracked_interface_error(names: HostNames, text: str) -> NotFound:
     """Return the error for an interface that does not exist, or has no tracked connections on this host."""
     name = text.rpartition("/")[2]
     ends = {end for stored in names.intent.values() for end in stored.topology.endpoints()}
@@ -169,8 +169,8 @@ def _no_interface(names: HostNames, text: str) -> NotFound:
             ),
             "add an ACL to the interface, or list its flows with: vswitchctl flows --port INTERFACE",
         )
-    ends_with_acls = sorted({end for stored in names.intent.values() for end, _ in _interfaces(stored)})
+    ends_with_acls = sorted({end for stored in names.intent.values() for end, _ in _interface_zones(stored)})
     return NotFound(
         f"there is no interface named '{text}' that has ACLs",
-        one_of(name, ends_with_acls, "use one of these interfaces:"),
+        suggest_name(name, ends_with_acls, "use one of these interfaces:"),
     )

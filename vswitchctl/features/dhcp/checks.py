@@ -13,7 +13,7 @@ from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.routing import AnyAddress, router_of
 
 
-def services(subject: Subject) -> Iterator[Issue]:
+def check_server_settings(subject: Subject) -> Iterator[Issue]:
     """Check that each network with DHCP has subnets that contain the server address and the gateway."""
     routed = router_of(subject.topology)
     for name, network in subject.topology.networks.items():
@@ -43,7 +43,7 @@ def services(subject: Subject) -> Iterator[Issue]:
             yield Issue((*path, "gateway"), message, "remove one of the two settings")
 
 
-def addresses_free(subject: Subject) -> Iterator[Issue]:
+def check_server_conflicts(subject: Subject) -> Iterator[Issue]:
     """Check that no endpoint uses the address of its network's DHCP server, or is a second DHCP server."""
     is_routed_by_address: dict[tuple[str, AnyAddress], bool] = {
         (name, server.address): server.routed
@@ -73,7 +73,7 @@ def addresses_free(subject: Subject) -> Iterator[Issue]:
             yield Issue((*placed.path, "dhcp_server"), message, "remove one of the two settings")
 
 
-def shared_with_machines(subject: Subject) -> Iterator[Issue]:
+def check_uplink_address_conflicts(subject: Subject) -> Iterator[Issue]:
     """Warn if a device behind an uplink may already use the automatically chosen DHCP server address."""
     uplink_networks = {
         network
@@ -97,7 +97,7 @@ def shared_with_machines(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def unserved(subject: Subject) -> Iterator[Issue]:
+def check_unserved_endpoints(subject: Subject) -> Iterator[Issue]:
     """Warn of endpoints that get no address from the DHCP server of their network."""
     linux = dict(subject.behind_linux_bridges)
     for placed in subject.interfaces:
@@ -125,14 +125,14 @@ def unserved(subject: Subject) -> Iterator[Issue]:
 
 HOOKS = CheckHooks(
     layout=(
-        services,
-        addresses_free,
-        shared_with_machines,
-        unserved,
-        checks_clients.settings_apply,
+        check_server_settings,
+        check_server_conflicts,
+        check_uplink_address_conflicts,
+        check_unserved_endpoints,
+        checks_clients.check_settings_apply,
         checks_clients.resolvers,
-        checks_clients.next_hops,
-        checks_clients.names_and_addresses,
+        checks_clients.check_next_hops,
+        checks_clients.check_names_and_addresses,
     ),
     tightened=(checks_values.unservable,),
 )

@@ -24,7 +24,7 @@ _ON_LINK: Final = str(IPv4Address(0))
 """This next hop means that the destination is on the client's own link (RFC 3442)."""
 
 
-def settings_apply(subject: Subject) -> Iterator[Issue]:
+def check_settings_apply(subject: Subject) -> Iterator[Issue]:
     """Check that the DHCP settings of port groups and interfaces can take effect."""
     for path, name, settings in dhcp_settings(subject.topology):
         network = subject.network(name)
@@ -77,7 +77,7 @@ def resolvers(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def next_hops(subject: Subject) -> Iterator[Issue]:
+def check_next_hops(subject: Subject) -> Iterator[Issue]:
     """Warn of DHCP routes whose next hop a client cannot reach directly."""
     for name, network in subject.topology.networks.items():
         if network.dhcp is None or not network.dhcp.routes:
@@ -94,7 +94,7 @@ def next_hops(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def names_and_addresses(subject: Subject) -> Iterator[Issue]:
+def check_names_and_addresses(subject: Subject) -> Iterator[Issue]:
     """Warn of endpoints that do not get their DNS name or all of their IPv6 addresses."""
     holders: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:

@@ -36,7 +36,7 @@ _SHORT_NAME_LENGTH: Final = 8
 A longer name that does not fit causes only a warning, so that users can still add nodes.
 """
 
-_SHORTEN: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
+_FEWER_ROUTES_REMEDY: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
 _PLAIN_SERVICE: Final = Dhcp()
 
 
@@ -157,21 +157,24 @@ def _check_room(
     if replies.fullest_subnet is None:
         return
     reply = replies.reply(replies.fullest_subnet, None if isinstance(settings, Dhcp) else settings)
-    remedy = f"shorten the domain, remove options, or {_SHORTEN}"
+    remedy = f"shorten the domain, remove options, or {_FEWER_ROUTES_REMEDY}"
     if reply.lacks_routes:
         message = "clients cannot receive all routes, because one DHCP option holds only about 30 routes"
-        yield Issue(path, message, _SHORTEN)
+        yield Issue(path, message, _FEWER_ROUTES_REMEDY)
     elif number := replies.first_without_room(reply, _SHORT_NAME_LENGTH, with_fqdn=False):
-        yield Issue(path, f"a standard DHCP reply of 576 bytes has no room for {_describe(number)}", remedy)
+        yield Issue(
+            path, f"a standard DHCP reply of 576 bytes has no room for {_describe_option(number)}", remedy
+        )
     elif number := replies.first_without_room(reply, name_length, with_fqdn=True):
         message = (
-            f"a standard DHCP reply of 576 bytes may have no room for {_describe(number)} if the reply also "
+            "a standard DHCP reply of 576 bytes may have no room for "
+            f"{_describe_option(number)} if the reply also "
             "contains the client's full name"
         )
         yield Issue(path, message, remedy, "warning")
 
 
-def _describe(number: int) -> str:
+def _describe_option(number: int) -> str:
     return {option.ROUTES: "the routes", option.DOMAIN_SEARCH: "the search domain"}.get(
         number, f"option {number}"
     )

@@ -31,7 +31,7 @@ DEVICE = "eth0"
 RELAY_PORT = 5353
 """dnsmasq forwards queries for external names to this port on 127.0.0.1, and the host relays them."""
 
-ROUTER_SECONDS = 1800
+ROUTER_LIFETIME = 1800
 """Router advertisements give the default route this lifetime (AdvDefaultLifetime, RFC 4861 section 6.2.1)."""
 
 
@@ -47,9 +47,9 @@ def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Ma
     """Return the configuration files of each dnsmasq instance, keyed by the name of its namespace."""
     if not places:
         return {}
-    mtus, reserved, reachable = network_mtus(topology), reservations(topology), _together(topology)
+    mtus, reserved, reachable = network_mtus(topology), reservations(topology), _reachable_networks(topology)
     files = {
-        name: _Files(topology, name, mtus[name], reserved, reachable.get(name, (name,)))
+        name: _DnsmasqFiles(topology, name, mtus[name], reserved, reachable.get(name, (name,)))
         for name in {place.network for place in places}
     }
     return {
@@ -65,7 +65,7 @@ def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Ma
     }
 
 
-def _together(topology: Topology) -> dict[str, tuple[str, ...]]:
+def _reachable_networks(topology: Topology) -> dict[str, tuple[str, ...]]:
     """Map each routed network to all networks that have the same router and tenant, including itself."""
     joined = defaultdict[tuple[str, str], list[str]](list)
     for name, router in router_of(topology).items():
@@ -73,7 +73,7 @@ def _together(topology: Topology) -> dict[str, tuple[str, ...]]:
     return {name: tuple(names) for names in joined.values() for name in names}
 
 
-class _Files:
+class _DnsmasqFiles:
     """The contents of the dnsmasq configuration files for one network."""
 
     def __init__(
@@ -107,16 +107,16 @@ class _Files:
         self.resolvers = options.resolvers
         own_reservations = known.get(name, ())
         clients = client_lines(replies, own_reservations)
-        self.reservations = _text(
-            _reservation(reservation, domains[name], has_options=reservation.mac in clients)
+        self.reservations = _join_lines(
+            _reservation_line(reservation, domains[name], has_options=reservation.mac in clients)
             for reservation in own_reservations
         )
-        self.names = _text(
+        self.names = _join_lines(
             line
             for network_name, domain in domains.items()
-            for line in _names(known.get(network_name, ()), domain, own=network_name == name)
+            for line in _hosts_lines(known.get(network_name, ()), domain, own=network_name == name)
         )
-        self.settings = _text(
+        self.settings = _join_lines(
             [
                 f"# {Owner(topology.name, f'networks/{name}').text}",
                 *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
@@ -136,8 +136,8 @@ class _Files:
                 *(f"local=/{domain}/" for domain in sorted(set(domains.values()))),
                 *(f"domain={domains[name]},{subnet},local" for subnet in network.subnets),
                 f"dhcp-duid=0,{topology.service_mac(name)}",
-                *_ranges(addresses, tags, lease_time_of(network, None)),
-                *_advertisements(
+                *_range_lines(addresses, tags, lease_time_of(network, None)),
+                *_advertisement_lines(
                     mtu,
                     [server for server in addresses if server.subnet.version == 6],
                     default_route=has_default_route(network, None),
@@ -145,7 +145,7 @@ class _Files:
             ]
         )
         ipv6_servers = [f"[{server.address}]" for server in addresses if server.subnet.version == 6]
-        self.options = _text(
+        self.options = _join_lines(
             [
                 f"option6:domain-search,{domains[name]}",
                 f"option6:dns-server,{','.join(ipv6_servers[:MAX_IPV6_LEASES])}" if ipv6_servers else "",
@@ -155,11 +155,11 @@ class _Files:
         )
 
 
-def _text(lines: Iterable[str]) -> str:
+def _join_lines(lines: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in lines if line)
 
 
-def _reservation(one: Reservation, domain: str, *, has_options: bool) -> str:
+def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> str:
     """Return the line for one endpoint in the dhcp-hostsfile of dnsmasq.
 
     A line can hold only one IPv4 address, so the first address is used. The host name includes its domain,
@@ -173,7 +173,7 @@ def _reservation(one: Reservation, domain: str, *, has_options: bool) -> str:
     return ",".join([one.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
 
 
-def _names(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
+def _hosts_lines(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
     """Yield DNS entries in the format of hosts(5). Only the server's own network also gets short names."""
     for reservation in known:
         if reservation.name:
@@ -181,7 +181,7 @@ def _names(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[
             yield from (f"{address} {reservation.name}.{domain}{short}" for address in reservation.addresses)
 
 
-def _ranges(
+def _range_lines(
     addresses: Iterable[ServiceAddress], tags: Mapping[AnyNetwork, str], lease_time: str
 ) -> Iterator[str]:
     """Yield a static `dhcp-range` line for each subnet, so that dnsmasq assigns only reserved addresses.
@@ -194,9 +194,11 @@ def _ranges(
         yield f"dhcp-range={tag}{server.subnet.network_address},static,{mask},{lease_time}"
 
 
-def _advertisements(mtu: int, addresses: Sequence[ServiceAddress], *, default_route: bool) -> Iterator[str]:
+def _advertisement_lines(
+    mtu: int, addresses: Sequence[ServiceAddress], *, default_route: bool
+) -> Iterator[str]:
     """Yield the settings of router advertisements. The lifetime 0 gives clients no default route."""
     if addresses:
-        lifetime = ROUTER_SECONDS if default_route and any(server.routed for server in addresses) else 0
+        lifetime = ROUTER_LIFETIME if default_route and any(server.routed for server in addresses) else 0
         yield "enable-ra"
         yield f"ra-param={DEVICE},mtu:{mtu},0,{lifetime}"

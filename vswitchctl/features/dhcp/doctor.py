@@ -35,7 +35,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
         )
 
 
-def unservable_values(facts: HostFacts) -> Iterator[FindingView]:
+def check_stored_settings(facts: HostFacts) -> Iterator[FindingView]:
     """Warn of stored DHCP settings that dnsmasq cannot serve. Earlier releases accepted such settings."""
     for name, stored in sorted(facts.intent.items()):
         for issue in value_errors(stored.declared):
@@ -53,6 +53,6 @@ def unservable_values(facts: HostFacts) -> Iterator[FindingView]:
 HOOKS = DoctorHooks(
     checks=(
         HostCheck(findings, order=150, is_covered_by_health=True),
-        HostCheck(unservable_values, order=160),
+        HostCheck(check_stored_settings, order=160),
     )
 )

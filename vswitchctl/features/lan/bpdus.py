@@ -19,7 +19,7 @@ from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import BPDUS
 
-_PORT = re.compile(rf"{OUT_PORT.field.name}=(0x[0-9a-f]+|\d+)")
+_PORT_PATTERN = re.compile(rf"{OUT_PORT.field.name}=(0x[0-9a-f]+|\d+)")
 
 
 class BpduPort(NamedTuple):
@@ -53,7 +53,7 @@ REMEDY = (
 )
 
 
-def bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow]]) -> Iterator[BpduPort]:
+def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow]]) -> Iterator[BpduPort]:
     """Yield the ports of this host that have received BPDUs.
 
     `read` returns the flows of a bridge. Flows outside the BPDU table are ignored.
@@ -62,7 +62,7 @@ def bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow]]) -
         for flow in read(bridge):
             if table_id(flow.key) != BPDUS.id:
                 continue
-            port = _PORT.search(describe(Flow(flow.key, flow.value)).match_text)
+            port = _PORT_PATTERN.search(describe(Flow(flow.key, flow.value)).match_text)
             number = int(port[1], 0) if port else 0
             behind, owner = names.behind.get((bridge, number)), names.port_owners.get((bridge, number))
             if behind is None or owner is None or owner.topology not in names.intent:
@@ -89,12 +89,12 @@ def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
 def report_bpdus(ports: Sequence[BpduPort]) -> Detection:
     """Return an event and a `doctor` result for each port that receives BPDUs."""
     return Detection(
-        events={("bpdu", port.topology, port.entity, port.bridge): _event(port) for port in ports},
+        events={("bpdu", port.topology, port.entity, port.bridge): _bpdu_event(port) for port in ports},
         findings=lambda _: findings(ports),
     )
 
 
-def _event(port: BpduPort) -> NewEvent:
+def _bpdu_event(port: BpduPort) -> NewEvent:
     return NewEvent(
         EventKind.BPDU_SEEN,
         port.text,

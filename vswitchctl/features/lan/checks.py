@@ -12,7 +12,7 @@ from vswitchctl.topology.graph.components import components
 from vswitchctl.topology.loading.marked_data import shown
 
 
-def uplinks_lead_there(subject: Subject) -> Iterator[Issue]:
+def check_lan_names(subject: Subject) -> Iterator[Issue]:
     nodes = subject.topology.nodes
     lans = [name for name, node in nodes.items() if isinstance(node, Lan)]
     for name, node in nodes.items():
@@ -32,7 +32,7 @@ def uplinks_lead_there(subject: Subject) -> Iterator[Issue]:
             yield Issue(("nodes", name, "lan"), f"unknown LAN {shown(node.lan)}", remedy)
 
 
-def links_make_uplinks(subject: Subject) -> Iterator[Issue]:
+def check_lan_links(subject: Subject) -> Iterator[Issue]:
     """Report each link to a LAN that could not be converted into an uplink.
 
     The valid links between a LAN and a bridge have been replaced by uplinks before this check runs.
@@ -59,7 +59,7 @@ def links_make_uplinks(subject: Subject) -> Iterator[Issue]:
                 yield Issue(wired.path, message, "rename the conflicting node or the LAN")
 
 
-def vlans_agree(subject: Subject) -> Iterator[Issue]:
+def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
     """Check that networks and VLAN tags map one-to-one on each physical LAN."""
     tags: dict[tuple[str | None, str], int] = {}
     networks: dict[tuple[str | None, int], str] = {}
@@ -84,7 +84,7 @@ def vlans_agree(subject: Subject) -> Iterator[Issue]:
                 yield Issue(path, message, "give each network on the LAN a different VLAN tag")
 
 
-def uplinks_share(subject: Subject) -> Iterator[Issue]:
+def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
     """Warn if two uplinks of a network may form a loop, or if an uplink would carry no traffic."""
     wires, nodes = subject.wires, subject.topology.nodes
     uplinks_by_network = defaultdict[str, dict[str, str]](dict)
@@ -107,7 +107,7 @@ def uplinks_share(subject: Subject) -> Iterator[Issue]:
                 )
                 yield Issue(("nodes", name), message, remedy, "warning")
             elif lan not in earlier_uplinks.values() and (
-                other_uplink := _perhaps_same(node, nodes, earlier_uplinks)
+                other_uplink := _find_possible_lan_peer(node, nodes, earlier_uplinks)
             ):
                 message = (
                     f"network '{network}' also uses uplink '{other_uplink}', which causes a loop if both "
@@ -121,7 +121,7 @@ def uplinks_share(subject: Subject) -> Iterator[Issue]:
             earlier_uplinks[name] = lan or f"uplink {name}"
 
 
-def tags_imply_one(subject: Subject) -> Iterator[Issue]:
+def check_implied_lans(subject: Subject) -> Iterator[Issue]:
     """Warn if uplinks are assumed to share a LAN only because their VLAN tags are equal.
 
     The warning applies to hosts that are also connected by tunnels. If the assumption is wrong, the hosts
@@ -154,7 +154,7 @@ def tags_imply_one(subject: Subject) -> Iterator[Issue]:
             yield Issue(("nodes", first), message, remedy, "warning")
 
 
-def _perhaps_same(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[str]) -> str | None:
+def _find_possible_lan_peer(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[str]) -> str | None:
     """Return an uplink from `others` that may connect to the same LAN as `uplink`, or None.
 
     Two uplinks may share a LAN if either uplink has no `lan` key.
@@ -166,5 +166,5 @@ def _perhaps_same(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[st
 
 
 HOOKS = CheckHooks(
-    layout=(uplinks_lead_there, links_make_uplinks, vlans_agree, uplinks_share, tags_imply_one)
+    layout=(check_lan_names, check_lan_links, check_vlan_tags, check_redundant_uplinks, check_implied_lans)
 )

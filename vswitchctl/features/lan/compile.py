@@ -25,7 +25,7 @@ from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import AnsweredGateway, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Membership, SwitchNat, VlanResponder
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph.paths import Forwarding, Wires, pair, wires
+from vswitchctl.topology.graph.paths import Forwarding, LinkIndex, pair, wires
 from vswitchctl.topology.queries.routing import routed_subnets
 
 
@@ -37,7 +37,7 @@ def heartbeat_end(uplink: str) -> str:
     return f"{uplink}::heartbeat"
 
 
-def heartbeats(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
+def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
     """Yield (uplink, bridge) for each uplink of this host that sends heartbeats.
 
     `here` is the part of the topology that runs on this host.
@@ -50,7 +50,7 @@ def heartbeats(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _GatewayLocation:
     """The location of a network's gateway: a bridge and an uplink of that bridge.
 
     `before` contains the heartbeat IDs of the uplinks that precede this uplink in the failover order.
@@ -69,7 +69,7 @@ class LanPlan:
     def __init__(
         self,
         topology: Topology,
-        links: Wires,
+        links: LinkIndex,
         tags: Mapping[str, int],
         paths: Mapping[str, Forwarding],
         bridges: frozenset[str],
@@ -78,11 +78,13 @@ class LanPlan:
         self._topology, self._tags, self._nats = topology, tags, nats
         orders, watched = lan_gateways(topology, links)
         self._places = [
-            _Place(
+            _GatewayLocation(
                 bridge,
                 uplink,
                 network,
-                _before(topology.name, uplink, [candidate for candidate in order if candidate in attached]),
+                _preceding_heartbeat_ids(
+                    topology.name, uplink, [candidate for candidate in order if candidate in attached]
+                ),
             )
             for network, order in orders.items()
             for attached in [paths[network].attached]
@@ -114,7 +116,7 @@ class LanPlan:
             if place.bridge == bridge and ofport is not None:
                 yield self._gateway(place, ofport)
 
-    def _gateway(self, place: _Place, ofport: int) -> LanGateway:
+    def _gateway(self, place: _GatewayLocation, ofport: int) -> LanGateway:
         topology, network, node = self._topology, place.network, self._topology.nodes[place.uplink]
         gateways, outer = routed_subnets(topology.networks[network]).values(), self._nats.on_lan(network)
         return LanGateway(
@@ -141,7 +143,7 @@ class LanPlan:
                 yield LanWatch(owner, self._tags[network], numbers[0] or 0, numbers[1] or 0, mac)
 
 
-def _before(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] | None:
+def _preceding_heartbeat_ids(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] | None:
     if uplink not in order:
         return None
     return frozenset(mark(topology, other) for other in order[: order.index(uplink)])
@@ -151,7 +153,7 @@ def _before(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] 
 def _heartbeat_uplinks(
     layout: Topology, local: Topology, uplinks: Mapping[str, Uplink]
 ) -> list[tuple[str, str]]:
-    return list(heartbeats(layout, local)) if uplinks else []
+    return list(find_heartbeat_uplinks(layout, local)) if uplinks else []
 
 
 def _add_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> None:
@@ -225,7 +227,9 @@ def bridge_gateways(
 
 
 @step(forwarding_plan, _lan_plan, port_numbers)
-def _watches(plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers) -> dict[str, tuple[LanWatch, ...]]:
+def _heartbeat_watches(
+    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+) -> dict[str, tuple[LanWatch, ...]]:
     return {bridge: tuple(lans.watches(bridge, numbers)) for bridge in plan.bridges}
 
 
@@ -304,6 +308,6 @@ HOOKS = CompileHooks(
     devices=Amendment(_add_devices, _heartbeat_uplinks, order=10),
     memberships=Amendment(lambda memberships, lans: lans.amend_memberships(memberships), _lan_plan),
     port_fields={"responder": _vlan_responders},
-    switch_fields={"lan_gateways": bridge_gateways, "lan_watches": _watches},
+    switch_fields={"lan_gateways": bridge_gateways, "lan_watches": _heartbeat_watches},
     state_fields={"answered": _active_addresses, "lan_uplinks": _lan_uplinks},
 )

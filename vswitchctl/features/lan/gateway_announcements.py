@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
-from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.l2 import send_to_ports
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.reconcile.announcer import (
@@ -70,6 +70,8 @@ def _build_frames(gateway: AnsweredGateway) -> Iterator[Frames]:
     mac = gateway.mac.to_bytes(6, "big")
     for version, address in gateway.addresses:
         frame = address_announcement(mac, address.to_bytes(4 if version == 4 else 16, "big"), router=True)
-        yield Frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, frame))
+        yield Frames(gateway.bridge, send_to_ports([gateway.ofport], gateway.tag, frame))
     for silent_mac in gateway.macs:
-        yield Frames(gateway.bridge, copies_to([gateway.ofport], gateway.tag, rarp_announcement(silent_mac)))
+        yield Frames(
+            gateway.bridge, send_to_ports([gateway.ofport], gateway.tag, rarp_announcement(silent_mac))
+        )

@@ -14,11 +14,11 @@ from typing import NamedTuple
 
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.graph.paths import LinkIndex
 from vswitchctl.topology.graph.physical_lans import is_lan
 from vswitchctl.topology.queries.routing import routed_subnets
 
-MAX_ANSWERING = 8
+MAX_GATEWAY_HOSTS = 8
 """The maximum number of hosts in the failover order of a gateway.
 
 Each of these hosts sends heartbeats, and Open vSwitch tracks at most 256 senders on a LAN (CFM_MAX_RMPS in
@@ -38,25 +38,27 @@ class LanGateways(NamedTuple):
     watched: Mapping[str, str]
 
 
-def lan_gateways(topology: Topology, links: Wires) -> LanGateways:
+def lan_gateways(topology: Topology, links: LinkIndex) -> LanGateways:
     """Compute the failover order of each gateway on a LAN, and choose the heartbeat networks."""
     routed = {
         network: uplinks
         for network, uplinks in links.lans.items()
         if uplinks and network in links.routers and routed_subnets(topology.networks[network])
     }
-    watched = _watched(topology, routed) if routed else {}
-    orders = {network: _order(topology, network, uplinks, watched) for network, uplinks in routed.items()}
+    watched = _choose_heartbeat_networks(topology, routed) if routed else {}
+    orders = {
+        network: _failover_order(topology, network, uplinks, watched) for network, uplinks in routed.items()
+    }
     sending = {uplink for order in orders.values() for uplink in order}
     return LanGateways(orders, {uplink: watched[uplink] for uplink in sorted(sending & watched.keys())})
 
 
 def mark(topology: str, uplink: str) -> int:
     """Return the ID that identifies the heartbeats of an uplink."""
-    return _number(topology, uplink) >> 2 or 1
+    return _stable_hash(topology, uplink) >> 2 or 1
 
 
-def _order(
+def _failover_order(
     topology: Topology, network: str, uplinks: Collection[str], watched: Mapping[str, str]
 ) -> tuple[str, ...]:
     """Return the uplinks on which a network's gateway can become active, in failover order.
@@ -64,21 +66,21 @@ def _order(
     All networks prefer the same few hosts, but each network sorts these hosts differently to spread the load.
     All chosen uplinks receive each other's heartbeats.
     """
-    all_uplinks = sorted(uplinks, key=lambda uplink: _number(topology.name, uplink))
+    all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
     heartbeat_network = min(counts, key=lambda name: (-counts[name], name), default=None)
     candidates = [
         uplink for uplink in all_uplinks if heartbeat_network and watched.get(uplink) == heartbeat_network
-    ][:MAX_ANSWERING]
+    ][:MAX_GATEWAY_HOSTS]
     candidates = candidates or all_uplinks[:1]
-    return tuple(sorted(candidates, key=lambda uplink: _number(topology.name, network, uplink)))
+    return tuple(sorted(candidates, key=lambda uplink: _stable_hash(topology.name, network, uplink)))
 
 
-def _number(*words: str) -> int:
+def _stable_hash(*words: str) -> int:
     return int.from_bytes(hashlib.blake2b("/".join(words).encode(), digest_size=8).digest())
 
 
-def _watched(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """Choose the network in which each uplink sends and receives heartbeats.
 
     On each physical LAN, the network that the most uplinks carry is chosen first. The choice is repeated for

@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.diagnostics.health.observer import Observer
 from vswitchctl.diagnostics.health.underlay_layout import UplinkPlace, describe_place
 from vswitchctl.diagnostics.health.uplinks import uplink_blocks, uplink_view
-from vswitchctl.features.lan.bpdus import bpdu_ports, report_bpdus
+from vswitchctl.features.lan.bpdus import find_bpdu_ports, report_bpdus
 from vswitchctl.features.lan.health_gateways import GatewayObserver
 from vswitchctl.features.lan.health_vlans import VlanObserver
 from vswitchctl.features.lan.loop_probes import LoopProbes
@@ -40,7 +40,7 @@ def judge_uplink(uplink: UplinkPlace, state: LinkState) -> HealthView:
     )
 
 
-def _judge_if_single(
+def _judge_unbonded_uplink(
     uplink: UplinkPlace, states: Mapping[str, LinkState], _ovs: ObservedOvs | None
 ) -> HealthView | None:
     return None if uplink.node.bonded else judge_uplink(uplink, states[uplink.port.name])
@@ -59,7 +59,7 @@ def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
 
 
 def _detect_bpdus(sources: HealthSources) -> Detection:
-    return report_bpdus(tuple(bpdu_ports(sources.read_names(), sources.mac_table.learned_flows)))
+    return report_bpdus(tuple(find_bpdu_ports(sources.read_names(), sources.mac_table.learned_flows)))
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
@@ -69,7 +69,7 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Observer(("vlan",), vlans.observe, order=40),
             Observer(("gateway",), GatewayObserver(sources.loop).observe, order=60),
         ),
-        uplink_judges=(_judge_if_single,),
+        uplink_judges=(_judge_unbonded_uplink,),
         fault_detectors=(partial(_detect_loops_and_duplicates, sources), partial(_detect_bpdus, sources)),
     )
 

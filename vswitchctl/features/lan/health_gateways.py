@@ -50,12 +50,12 @@ class GatewayObserver:
         gateways = list(self._gateways(snapshot))
         last_pass = self._wait_for_heartbeats([gateway for _, gateway in gateways])
         heartbeats, active_gateways = (
-            _heard(last_pass),
+            _received_heartbeats(last_pass),
             {gateway.owner for gateway in last_pass.desired.answered},
         )
         for topology, gateway in gateways:
             if disconnected := [name for name in gateway.bridges if not self._has_session(name)]:
-                yield _without_switch(topology, gateway, snapshot.host, disconnected[0])
+                yield _disconnected_bridge_view(topology, gateway, snapshot.host, disconnected[0])
             else:
                 is_active = Owner(topology.name, f"networks/{gateway.network}") in active_gateways
                 stopped = self._loop.snapshot().fact(IGNORED_HEARTBEATS)
@@ -86,7 +86,7 @@ class GatewayObserver:
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
         while True:
-            heartbeats = _heard(progress.last_pass)
+            heartbeats = _received_heartbeats(progress.last_pass)
             missing = frozenset(peer for gateway in gateways for peer in _silent_peers(gateway, heartbeats))
             seconds = deadline - time.monotonic()
             if missing <= self._missing or seconds <= 0 or self._loop.stopping:
@@ -103,7 +103,7 @@ def _layout_inputs(topology: Topology, host: str, home: str) -> tuple[object, ..
     return *layout_parts(topology), topology.networks, topology.routers, host, home
 
 
-def _heard(last_pass: Pass) -> ReceivedHeartbeats:
+def _received_heartbeats(last_pass: Pass) -> ReceivedHeartbeats:
     ports = last_pass.desired.ovs.ports
     heartbeats = {} if last_pass.ovs is None else last_pass.ovs.heard
     return {ports[key].heartbeat or 0: marks for key, marks in heartbeats.items() if key in ports}
@@ -119,7 +119,7 @@ def _view(topology: Topology, gateway: Gateway) -> partial[HealthView]:
     return partial(HealthView, topology=topology.name, entity=entity, kind="gateway", name=gateway.address)
 
 
-def _without_switch(topology: Topology, gateway: Gateway, host: str, bridge: str) -> HealthView:
+def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, bridge: str) -> HealthView:
     return _view(topology, gateway)(
         health=Health.UNKNOWN,
         reason=f"host {host} cannot check gateway {gateway.address} of network {gateway.network}: "

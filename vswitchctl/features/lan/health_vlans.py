@@ -161,25 +161,25 @@ def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> I
             path = network_paths[0]
             reason = (
                 f"host {path.uplink.host} cannot test yet whether the physical switch forwards "
-                f"{_vlan(path)}, because no other host can reply to its probes"
+                f"{_describe_vlan(path)}, because no other host can reply to its probes"
             )
-            view = partial(_part(path), name=_name(path))
+            view = partial(_vlan_view(path), name=_vlan_name(path))
             yield view(health=Health.OK) if works else view(health=Health.UNCHECKED, reason=reason)
 
 
-def _part(path: VlanPath) -> partial[HealthView]:
+def _vlan_view(path: VlanPath) -> partial[HealthView]:
     return partial(HealthView, topology=path.uplink.topology, entity=path.uplink.entity, kind="vlan")
 
 
-def _name(path: VlanPath) -> str:
+def _vlan_name(path: VlanPath) -> str:
     return "untagged" if path.vid is None else str(path.vid)
 
 
-def _vlan(path: VlanPath) -> str:
+def _describe_vlan(path: VlanPath) -> str:
     return f"{'the untagged VLAN' if path.vid is None else f'VLAN {path.vid}'} (network {path.network})"
 
 
-def _switch_port(uplink: UplinkPlace) -> str:
+def _describe_switch_port(uplink: UplinkPlace) -> str:
     return (
         f"the physical switch port that connects to host {uplink.host} ({'+'.join(uplink.node.interfaces)})"
     )
@@ -195,11 +195,12 @@ def _trunk_cause(path: VlanPath) -> str:
 
 
 def _dead_trunk(path: VlanPath) -> HealthView:
-    return _part(path)(
+    return _vlan_view(path)(
         name=f"all to {path.peer.host}",
         health=Health.DOWN,
         reason=(f"no VLAN works on the physical LAN between hosts {path.uplink.host} and {path.peer.host}"),
-        remedy=f"Check that {_switch_port(path.peer)} and {_switch_port(path.uplink)} are trunks that allow "
+        remedy=f"Check that {_describe_switch_port(path.peer)} and "
+        f"{_describe_switch_port(path.uplink)} are trunks that allow "
         "the topology's VLANs.",
         cause=_trunk_cause(path),
         explained_by=_other_causes(path),
@@ -208,18 +209,25 @@ def _dead_trunk(path: VlanPath) -> HealthView:
 
 def _missing_vlan(path: VlanPath, reaches_others: bool, is_own_port: bool, is_cut_off: bool) -> HealthView:
     own, peer = path.uplink, path.peer
-    reason = f"the physical LAN does not carry {_vlan(path)} between hosts {own.host} and {peer.host}"
+    reason = (
+        f"the physical LAN does not carry {_describe_vlan(path)} between hosts {own.host} and {peer.host}"
+    )
     if is_own_port:
         reason = (
-            f"the physical LAN does not carry the traffic of {_vlan(path)} between host {own.host} and the "
+            f"the physical LAN does not carry the traffic of {_describe_vlan(path)} "
+            f"between host {own.host} and the "
             "other hosts"
         )
-        ports = _switch_port(own)
+        ports = _describe_switch_port(own)
     else:
-        ports = _switch_port(peer) if reaches_others else f"{_switch_port(peer)}, on {_switch_port(own)}"
+        ports = (
+            _describe_switch_port(peer)
+            if reaches_others
+            else f"{_describe_switch_port(peer)}, on {_describe_switch_port(own)}"
+        )
     lost_peer = "" if is_own_port else peer.host
-    return _part(path)(
-        name=f"{_name(path)} to {peer.host}",
+    return _vlan_view(path)(
+        name=f"{_vlan_name(path)} to {peer.host}",
         health=Health.DOWN,
         reason=reason,
         remedy=(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from openflow_apps.lan.loop_probe import loop_probe
-from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.l2 import send_to_ports
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.lan.loops import UplinkNetwork
 from vswitchctl.model.document.derived_macs import probe_mac, probe_target_mac
@@ -32,5 +32,5 @@ class LoopProbes:
                 target_mac = probe_target_mac(place.topology)
                 source_mac = probe_mac(place.topology, self._host)
                 frame = loop_probe(mac_number(source_mac), mac_number(target_mac))
-                frames = copies_to([place.ofport], tag, frame)
+                frames = send_to_ports([place.ofport], tag, frame)
                 self._loop.at(place.bridge).openflow.send_frames(place.bridge, frames)

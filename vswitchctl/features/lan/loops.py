@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.fault_detectors import Detection, LastingFault
 from vswitchctl.diagnostics.telemetry.metric_families import UPLINK_LOOPS
-from vswitchctl.features.port_security.duplicate_macs import Duplicate, duplicate_events, duplicates
+from vswitchctl.features.port_security.duplicate_macs import DuplicateMac, duplicate_events, duplicates
 from vswitchctl.features.port_security.duplicate_macs import findings as duplicate_findings
 from vswitchctl.model.document.derived_macs import probe_mac
 from vswitchctl.model.state.intent import Intent
@@ -41,7 +41,7 @@ class UplinkNetwork(NamedTuple):
     ofport: int
 
 
-class OutsideLoop(NamedTuple):
+class LanLoop(NamedTuple):
     """A loop in a physical LAN.
 
     `place` is the uplink and network through which this host's own frames return. `source` is the 'file:line'
@@ -67,32 +67,32 @@ REMEDY: Final = (
 )
 
 
-def suspects(found: Iterable[Duplicate], intent: Intent) -> frozenset[UplinkNetwork]:
+def suspects(found: Iterable[DuplicateMac], intent: Intent) -> frozenset[UplinkNetwork]:
     """Return the uplinks that have recently received frames from a local endpoint's MAC address."""
     return frozenset(
         place
         for duplicate in found
-        if (place := _place(duplicate.seen, intent)) is not None
+        if (place := _uplink_network_of(duplicate.seen, intent)) is not None
         and (duplicate.seen.age or 0.0) < MAX_EVIDENCE_AGE
     )
 
 
-def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[OutsideLoop]:
+def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[LanLoop]:
     """Yield a loop for each uplink through which this host's loop probe has recently returned.
 
     `views` are the learned MAC table entries, which include the source addresses of the probes.
     """
     for view in views:
-        place = _place(view, intent)
+        place = _uplink_network_of(view, intent)
         if (
             place is not None
             and view.mac == probe_mac(view.topology, host)
             and (view.age or 0.0) < MAX_EVIDENCE_AGE
         ):
-            yield OutsideLoop(place, intent[view.topology].source(f"nodes/{view.port}"))
+            yield LanLoop(place, intent[view.topology].source(f"nodes/{view.port}"))
 
 
-def _place(view: MacView, intent: Intent) -> UplinkNetwork | None:
+def _uplink_network_of(view: MacView, intent: Intent) -> UplinkNetwork | None:
     topology: Topology | None = None if view.topology not in intent else intent[view.topology].topology
     if topology is None or not isinstance(topology.nodes.get(view.port), Uplink) or view.ofport is None:
         return None
@@ -105,8 +105,8 @@ class MacFaults(NamedTuple):
     `duplicates` omits the duplicate addresses that a loop has caused.
     """
 
-    duplicates: tuple[Duplicate, ...]
-    loops: tuple[OutsideLoop, ...]
+    duplicates: tuple[DuplicateMac, ...]
+    loops: tuple[LanLoop, ...]
     suspects: frozenset[UplinkNetwork]
 
 
@@ -118,12 +118,12 @@ def find_mac_faults(
     confirmed_loops = tuple(loops(learned, intent, host))
     places = {loop.place for loop in confirmed_loops}
     real_duplicates = tuple(
-        duplicate for duplicate in all_duplicates if _place(duplicate.seen, intent) not in places
+        duplicate for duplicate in all_duplicates if _uplink_network_of(duplicate.seen, intent) not in places
     )
     return MacFaults(real_duplicates, confirmed_loops, suspects(all_duplicates, intent))
 
 
-def findings(found: Iterable[OutsideLoop]) -> Iterator[FindingView]:
+def findings(found: Iterable[LanLoop]) -> Iterator[FindingView]:
     """Yield a `doctor` error for each loop in a physical LAN."""
     for loop in found:
         yield FindingView(
@@ -146,7 +146,7 @@ def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwor
     )
 
 
-def _lasting_fault(loop: OutsideLoop) -> LastingFault:
+def _lasting_fault(loop: LanLoop) -> LastingFault:
     place, entity = loop.place, f"nodes/{loop.place.uplink}"
     fields: dict[str, FieldValue] = {"network": place.network, "bridge": place.bridge}
     end_text = f"network '{place.network}' no longer has a loop through the uplink '{entity}'"

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import NamedTuple
 
-from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.l2 import send_to_ports
 from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.memo import same
@@ -27,13 +27,13 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.topology.graph.paths import Wires, entries, wires
+from vswitchctl.topology.graph.paths import LinkIndex, entries, wires
 
-NO_WIRES = Wires({}, (), (), {}, {}, frozenset())
+NO_WIRES = LinkIndex({}, (), (), {}, {}, frozenset())
 """An empty set of links, which avoids computing paths if a topology's uplinks cannot share a LAN."""
 
 
-class Entry(NamedTuple):
+class LanEntry(NamedTuple):
     """The uplink through which a switch sends the frames of a network into a physical LAN."""
 
     network: str
@@ -52,10 +52,10 @@ class LanEntries:
         self._links = wires(topology, stored.failed) if shared else NO_WIRES
         self.found = frozenset(self._find())
 
-    def _find(self) -> Iterator[Entry]:
+    def _find(self) -> Iterator[LanEntry]:
         for network in self._links.lans:
             for switch, uplinks in entries(self._topology, network, self._links).items():
-                yield from (Entry(network, switch, uplink) for uplink in uplinks)
+                yield from (LanEntry(network, switch, uplink) for uplink in uplinks)
 
     def is_of(self, stored: Stored) -> bool:
         """Check that the nodes, links, networks and link failures in `stored` are still the same."""
@@ -65,12 +65,12 @@ class LanEntries:
         )
         return same(before, now) and self.stored.failed == stored.failed
 
-    def moved(self, former: LanEntries) -> list[Entry]:
+    def moved(self, former: LanEntries) -> list[LanEntry]:
         """Return the entries of the switches whose uplink to the LAN has changed since `former`."""
         former_switches = {entry[:2] for entry in former.found}
         return sorted(entry for entry in self.found - former.found if entry[:2] in former_switches)
 
-    def macs(self, entry: Entry) -> Iterator[int]:
+    def macs(self, entry: LanEntry) -> Iterator[int]:
         """Yield the MAC addresses of the endpoints on the entry's switch and in the entry's network."""
         for end, switch in self._links.attached[entry.network].items():
             if switch == entry.switch and self._topology.interface(end) is not None:
@@ -85,7 +85,7 @@ class LanEntries:
         return {uplink: (bridge, number) for bridge, uplink, number in ports}
 
 
-TopologyEntry = tuple[str, Entry]
+TopologyEntry = tuple[str, LanEntry]
 
 
 class MovedLanEntries(AnnouncementSource[TopologyEntry]):
@@ -127,7 +127,9 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
             if entry in current.found and port is not None and tag is not None:
                 bridge, number = port
                 frames = map(rarp_announcement, current.macs(entry))
-                yield Frames(bridge, [copy for frame in frames for copy in copies_to([number], tag, frame)])
+                yield Frames(
+                    bridge, [copy for frame in frames for copy in send_to_ports([number], tag, frame)]
+                )
 
         return build_frames
 

@@ -16,7 +16,7 @@ from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
 from vswitchctl.errors import NotFound, VswitchctlError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import PartView
@@ -24,8 +24,8 @@ from vswitchctl.time_scale import scaled
 
 READINESS_TIMEOUT: Final = scaled(0.8)
 
-_HEALTH: Final = Question(f"{API}/health", (("kind", "uplink"),), seconds=READINESS_TIMEOUT)
-_PARTS: Final = Question(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
+_HEALTH: Final = PeerRequest(f"{API}/health", (("kind", "uplink"),), seconds=READINESS_TIMEOUT)
+_PARTS: Final = PeerRequest(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,10 +13,10 @@ from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
 from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires
 
-FIRST_WITH_LANS = (0, 2, 0)
+FIRST_RELEASE_WITH_LANS = (0, 2, 0)
 """The first release that fully supports shared LANs. Only some builds of 0.1.0 support shared LANs."""
 
-_RELEASE = ".".join(map(str, FIRST_WITH_LANS))
+_RELEASE = ".".join(map(str, FIRST_RELEASE_WITH_LANS))
 
 
 def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[str]:
@@ -43,10 +43,10 @@ def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: R
 
     Such a host would send broadcasts over both paths and create a loop. `known` is the stored topology.
     """
-    sharing = _sharing_beside_tunnels(topology)
-    if not sharing or (known is not None and sharing <= _sharing_beside_tunnels(known.topology)):
+    sharing = _hosts_with_lan_and_tunnels(topology)
+    if not sharing or (known is not None and sharing <= _hosts_with_lan_and_tunnels(known.topology)):
         return
-    older = hosts_before(FIRST_WITH_LANS, sharing, hosts())
+    older = hosts_before(FIRST_RELEASE_WITH_LANS, sharing, hosts())
     if older:
         raise Conflict(
             (
@@ -58,7 +58,7 @@ def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: R
         )
 
 
-def _sharing_beside_tunnels(topology: Topology) -> frozenset[str]:
+def _hosts_with_lan_and_tunnels(topology: Topology) -> frozenset[str]:
     """Return the hosts that are connected to other hosts by both tunnels and a shared physical LAN."""
     links = wires(topology)
     if not any(links.lans.values()):

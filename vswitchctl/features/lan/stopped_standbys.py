@@ -21,7 +21,7 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.worker import Worker
 
-RECHECK_SECONDS: Final = scaled(3.0)
+RECHECK_INTERVAL: Final = scaled(3.0)
 """The seconds between two attempts to contact the stopped daemon of a standby host."""
 
 
@@ -40,7 +40,7 @@ class StoppedStandbys(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the received heartbeats have changed since the previous reconcile pass."""
-        if _heard(before) != _heard(after):
+        if _received_heartbeat_ids(before) != _received_heartbeat_ids(after):
             self.wake()
 
     def _look(self) -> float | None:
@@ -48,19 +48,21 @@ class StoppedStandbys(Worker, Watcher):
 
         Return the seconds until the next check, or None if no daemon is stopped.
         """
-        received_ids, ignored_ids = _heard(self._loop.snapshot().last_pass), set[int]()
+        received_ids, ignored_ids = _received_heartbeat_ids(self._loop.snapshot().last_pass), set[int]()
         for stored in self._read().values() if received_ids else ():
             if stored.topology.routers:
-                ignored_ids.update(stopped(stored.topology, self._host, received_ids, self._answers))
+                ignored_ids.update(
+                    find_stopped_standbys(stored.topology, self._host, received_ids, self._answers)
+                )
         self._loop.submit(IGNORED_HEARTBEATS, frozenset(ignored_ids))
-        return RECHECK_SECONDS if ignored_ids else None
+        return RECHECK_INTERVAL if ignored_ids else None
 
 
-def _heard(one: Pass) -> frozenset[int]:
+def _received_heartbeat_ids(one: Pass) -> frozenset[int]:
     return frozenset() if one.ovs is None else frozenset().union(*one.ovs.heard.values())
 
 
-def stopped(
+def find_stopped_standbys(
     topology: Topology, host: str, heard: Collection[int], answers: Callable[[str], bool]
 ) -> Iterator[int]:
     """Yield the heartbeat IDs of the hosts that should take over a gateway but have no running daemon.

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vswitchctl.features.acl.checks import interface_acls
-from vswitchctl.features.qos.checks import interface_profile
+from vswitchctl.features.acl.checks import check_interface_acls
+from vswitchctl.features.qos.checks import check_interface_profile
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.topology import Interface, Vm
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 
 
-def names(subject: Subject) -> Iterator[Issue]:
+def check_libvirt_names(subject: Subject) -> Iterator[Issue]:
     """Check that libvirt names are unique, and that each network with port groups has a libvirt name."""
     network_by_name: dict[str, str] = {}
     for name, libvirt_name in libvirt_names(subject.topology).items():
@@ -38,19 +38,19 @@ def names(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def policy(subject: Subject) -> Iterator[Issue]:
+def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
     """Check the ACLs and the QoS profile of each port group with the same rules as for an interface."""
     for name, network in subject.topology.networks.items():
         for group_name, group in network.portgroups.items():
-            member = Placed(
+            member = PlacedInterface(
                 f"{name}/{group_name}",
                 ("networks", name, "portgroups", group_name),
                 Vm(kind="vm", tenant=network.tenant, domain=group_name),
                 Interface(network=name, acls=group.acls, qos=group.qos),
             )
             if group.acls:
-                yield from interface_acls(subject, member, (*member.path, "acls"))
-            yield from interface_profile(subject, member, None)
+                yield from check_interface_acls(subject, member, (*member.path, "acls"))
+            yield from check_interface_profile(subject, member, None)
 
 
-HOOKS = CheckHooks(layout=(names,), policy=(policy,))
+HOOKS = CheckHooks(layout=(check_libvirt_names,), policy=(check_port_group_policy,))

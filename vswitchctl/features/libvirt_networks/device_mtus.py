@@ -42,13 +42,13 @@ class DeviceMtus(Worker, Watcher):
         # The keys of the original MTUs are pairs of a domain UUID and a TAP device name.
         self._original_mtus: dict[tuple[str, str], int] = {}
         self._failures: dict[str, str] = {}
-        super().__init__("update the MTUs of VM devices", self._correct, SETTLE_INTERVAL)
+        super().__init__("update the MTUs of VM devices", self._correct_mtus, SETTLE_INTERVAL)
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         if after.domains is not None and (after.domains.domains or after.domains.networks):
             self.wake()
 
-    def _correct(self) -> None:
+    def _correct_mtus(self) -> None:
         last_pass = self._loop.snapshot().last_pass
         if last_pass.stale or last_pass.domains is None or last_pass.netlink is None:
             return

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.doctor.feature_hooks import DoctorHooks
-from vswitchctl.features.libvirt_networks.network_state import network_states, obsolete
+from vswitchctl.features.libvirt_networks.network_state import find_obsolete_networks, network_states
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 
 _finding = partial(FindingView, area="libvirt", level="warning")
 
@@ -21,7 +21,7 @@ def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iter
 
     `domains` is the state that was read from libvirt. A separate check reports an unreachable libvirt.
     """
-    wanted = own_networks(host, *intent.values())
+    wanted = list_desired_libvirt_networks(host, *intent.values())
     uris = {item.uri for item in domains.networks} | {item.uri for item in domains.domains}
     _, remarks = network_states(wanted, uris, domains, intent.values())
     for owner, remark in sorted(remarks.items()):
@@ -33,7 +33,7 @@ def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iter
     for name, stored in intent.items():
         for claim in stored.refused_claims:
             yield _finding(check="members", found=f"{name}: {claim.text}", remedy=claim.remedy)
-    for network, users in obsolete(wanted.values(), domains):
+    for network, users in find_obsolete_networks(wanted.values(), domains):
         if users:
             yield _finding(
                 check="members",
@@ -47,7 +47,10 @@ def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iter
 
 def _network_bridges(intent: Intent, host: str) -> dict[str, Owner]:
     """Return the Linux bridges that libvirt creates for the networks of this host."""
-    return {network.bridge: owner for owner, network in own_networks(host, *intent.values()).items()}
+    return {
+        network.bridge: owner
+        for owner, network in list_desired_libvirt_networks(host, *intent.values()).items()
+    }
 
 
 HOOKS = DoctorHooks(protected_bridges=_network_bridges)

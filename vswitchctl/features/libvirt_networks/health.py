@@ -20,7 +20,12 @@ from vswitchctl.features.libvirt_networks.health_vm_names import NameObserver
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.model.views.health import Health, HealthView
-from vswitchctl.topology.addresses.pools import NO_ADDRESS_LEFT, NamedAddresses, NetworkPools, bare
+from vswitchctl.topology.addresses.pools import (
+    NO_ADDRESS_LEFT,
+    NamedAddresses,
+    NetworkPools,
+    strip_prefix_length,
+)
 from vswitchctl.topology.members import effective
 
 MAX_NAMED_VMS: Final = 5
@@ -46,9 +51,9 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
         return
     used_addresses, refused_vms = defaultdict[str, set[str]](set), defaultdict[str, set[str]](set)
     for interface in topology.endpoints().values():
-        used_addresses[interface.network].update(map(bare, interface.ip))
+        used_addresses[interface.network].update(map(strip_prefix_length, interface.ip))
     for member in effective(stored.members):
-        used_addresses[member.network].update(map(bare, member.ip.split()))
+        used_addresses[member.network].update(map(strip_prefix_length, member.ip.split()))
         if member.problem.startswith(NO_ADDRESS_LEFT):
             refused_vms[member.network].add(member.name)
     named_addresses = NamedAddresses(topology)

@@ -15,13 +15,18 @@ from functools import partial
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
 from vswitchctl.errors import UserError, VswitchctlError
-from vswitchctl.features.libvirt_networks.network_state import foreign, joining_nics, missing, obsolete
+from vswitchctl.features.libvirt_networks.network_state import (
+    find_obsolete_networks,
+    is_name_taken,
+    joining_nics,
+    needs_definition,
+)
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.members import JoiningNic, Member, OwnNetwork, RefusedClaim
+from vswitchctl.model.state.members import JoiningNic, ManagedLibvirtNetwork, Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Vm
@@ -31,7 +36,7 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Fact
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)
@@ -43,7 +48,7 @@ The old host keeps reporting the VM's NICs for this long, so that the new host h
 new host also waits this long before it treats an unreachable old host as dead.
 """
 
-RETRY_SECONDS = 10.0
+RETRY_INTERVAL = 10.0
 """The seconds to wait before retrying a network change that libvirt has refused."""
 
 REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libvirt refused to define", {})
@@ -64,7 +69,9 @@ class Membership(Watcher):
     record_event: Callable[[NewEvent], object]
     answers: Callable[[str], bool]
     _told: Mapping[Owner, str] | None = None
-    _own: Latest[dict[Owner, OwnNetwork]] = field(default_factory=lambda: Latest(own_networks))
+    _own: Latest[dict[Owner, ManagedLibvirtNetwork]] = field(
+        default_factory=lambda: Latest(list_desired_libvirt_networks)
+    )
     _known: dict[tuple[str, str], Member] = field(default_factory=dict)
     _left: dict[tuple[str, str], float] = field(default_factory=dict)
     _asked: set[tuple[str, str]] = field(default_factory=set)
@@ -76,7 +83,7 @@ class Membership(Watcher):
     _members: Worker = field(init=False)
 
     def __post_init__(self) -> None:
-        self._networks = Worker("update the libvirt networks", self._define)
+        self._networks = Worker("update the libvirt networks", self._define_networks)
         self._members = Worker("VM membership reporting", self._report)
 
     def start(self) -> None:
@@ -98,13 +105,13 @@ class Membership(Watcher):
         self._networks.close()
         self._members.close()
 
-    def _wanted(self) -> dict[Owner, OwnNetwork]:
+    def _desired_networks(self) -> dict[Owner, ManagedLibvirtNetwork]:
         return self._own(self.host, *self.store.read().values())
 
     def _domains(self) -> ObservedDomains:
         return ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
 
-    def _define(self) -> float | None:
+    def _define_networks(self) -> float | None:
         """Define the missing networks in each reachable libvirt, and delete unused obsolete networks.
 
         Return the seconds until the next attempt, or None if all changes succeeded.
@@ -112,24 +119,26 @@ class Membership(Watcher):
         driver, domains = self.loop.domains, self._domains()
         if driver is None:
             return None
-        wanted, results = list(self._wanted().values()), list[bool]()
+        wanted, results = list(self._desired_networks().values()), list[bool]()
         for uri in sorted(set(driver.uris) - domains.silent.keys()):
             for network in wanted:
-                if missing(network, uri, domains) and not foreign(network, uri, domains):
-                    results.append(self._try(uri, network.name, partial(driver.define_network, uri, network)))
+                if needs_definition(network, uri, domains) and not is_name_taken(network, uri, domains):
+                    results.append(
+                        self._try_change(uri, network.name, partial(driver.define_network, uri, network))
+                    )
             unused_uuids = [
                 network.uuid
-                for network, users in obsolete(wanted, domains)
+                for network, users in find_obsolete_networks(wanted, domains)
                 if network.uri == uri and not users
             ]
             if unused_uuids:
-                results.append(self._try(uri, "", partial(driver.remove_networks, uri, unused_uuids)))
+                results.append(self._try_change(uri, "", partial(driver.remove_networks, uri, unused_uuids)))
         self.loop.submit(REFUSED_NETWORKS, dict(self._refused))
         if any(results):
             driver.refresh()  # libvirt sends no event when the port groups of a network change.
-        return None if all(results) else RETRY_SECONDS
+        return None if all(results) else RETRY_INTERVAL
 
-    def _try(self, uri: str, name: str, change: Callable[[], None]) -> bool:
+    def _try_change(self, uri: str, name: str, change: Callable[[], None]) -> bool:
         """Apply a change to a libvirt network, and return whether it succeeded. Log each new error once."""
         try:
             change()
@@ -161,8 +170,10 @@ class Membership(Watcher):
         }
         own_reports = {key[1:]: member for key, member in reported.items() if key[0] == self.host}
         foreign_reports = {key[1:] for key in reported if key[0] != self.host}
-        remote_nics = _elsewhere(self.host, intent, arrivals) | self._live_migrated_nics(own_reports)
-        joining = joining_nics(self._wanted(), domains, [stored.declared for stored in intent.values()])
+        remote_nics = _find_remote_nics(self.host, intent, arrivals) | self._live_migrated_nics(own_reports)
+        joining = joining_nics(
+            self._desired_networks(), domains, [stored.declared for stored in intent.values()]
+        )
         local_nics = {(nic.domain, nic.mac): nic for nic in joining}
         domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
         effective_reports = {(row.domain, row.mac): row for row in effective(reported.values())}
@@ -177,7 +188,7 @@ class Membership(Watcher):
             elif elsewhere and domain.runs:
                 if (
                     owning_host[key] != self.host
-                    and self._settled(key)
+                    and self._has_grace_period_elapsed(key)
                     and not self.answers(owning_host[key])
                 ):
                     lost.append(key)
@@ -186,13 +197,17 @@ class Membership(Watcher):
             elif (
                 key in foreign_reports
                 and not domain.active
-                and ((not elsewhere or self._settled(key)) if owning_host[key] == self.host else elsewhere)
+                and (
+                    (not elsewhere or self._has_grace_period_elapsed(key))
+                    if owning_host[key] == self.host
+                    else elsewhere
+                )
             ):
                 continue
             nics.append(nic)
         departed = [member for key, member in own_reports.items() if key not in local_nics]
-        nics += [member.nic for member in departed if self._stays(member, domains, remote_nics)]
-        self._tell_refused_claims(intent)
+        nics += [member.nic for member in departed if self._should_keep_report(member, domains, remote_nics)]
+        self._log_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
         # Removing a host from the cluster deletes its NIC reports. Cache the reports of the local NICs, so
         # that the VMs keep their IP addresses in that case.
@@ -200,7 +215,7 @@ class Membership(Watcher):
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
         self.store.report_members(nics, self._known.values(), lost, running)
-        self._tell(intent, {domain for domain, _ in own_reports})
+        self._record_member_events(intent, {domain for domain, _ in own_reports})
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None
 
@@ -212,7 +227,7 @@ class Membership(Watcher):
         driver = self.loop.domains
         return {key for key in nics if driver is not None and driver.has_left(key[0])}
 
-    def _tell(self, intent: Intent, domains: Set[str]) -> None:
+    def _record_member_events(self, intent: Intent, domains: Set[str]) -> None:
         """Record an event for each local NIC that has joined a network or was refused since the last call.
 
         The first call records no events, because it sees the NICs that existed before the daemon started.
@@ -241,7 +256,7 @@ class Membership(Watcher):
                 kind = EventKind.MEMBER_REFUSED if refused else EventKind.MEMBER_JOINED
                 self.record_event(NewEvent(kind, message, *owner))
 
-    def _tell_refused_claims(self, intent: Intent) -> None:
+    def _log_refused_claims(self, intent: Intent) -> None:
         """Log each refused NIC report of a host once, and record an event for the refusal.
 
         If a moving VM could explain the refusal, the refusal is logged only after a grace period.
@@ -249,14 +264,16 @@ class Membership(Watcher):
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
         for topology, claim in sorted(claims - self._told_claims):
-            if not claim.temporary or self._settled((topology, claim.text)):
+            if not claim.temporary or self._has_grace_period_elapsed((topology, claim.text)):
                 self._told_claims.add((topology, claim))
                 LOG.warning("topology '%s': %s", topology, claim.text, extra={"topology": topology})
                 self.record_event(
                     NewEvent(EventKind.MEMBER_REFUSED, claim.text, topology, f"hosts/{claim.host}")
                 )
 
-    def _stays(self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]) -> bool:
+    def _should_keep_report(
+        self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]
+    ) -> bool:
         """Return whether to keep reporting a NIC that this host no longer sees in a libvirt network."""
         domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
@@ -264,9 +281,9 @@ class Membership(Watcher):
         key = member.domain, member.mac
         if domains.silent or key not in there:
             return bool(domains.silent)
-        return not self._settled(key)
+        return not self._has_grace_period_elapsed(key)
 
-    def _settled(self, key: tuple[str, str]) -> bool:
+    def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
         """Start or continue the grace period for `key`, and return whether the period has elapsed.
 
         The period is cancelled if a run of `_report` does not call this method for the key.
@@ -278,7 +295,7 @@ class Membership(Watcher):
 def remove_own_networks(driver: LibvirtDriver) -> None:
     """Delete the networks of all topologies from libvirt, except the networks that VMs still use."""
     driver.refresh()
-    for network, users in obsolete((), driver.read()):
+    for network, users in find_obsolete_networks((), driver.read()):
         try:
             write_leases(network, ())
         except OSError as error:
@@ -301,7 +318,7 @@ def remove_own_networks(driver: LibvirtDriver) -> None:
             LOG.warning("cannot delete libvirt network '%s': %s", network.name, error)
 
 
-def _elsewhere(host: str, intent: Intent, arrivals: Collection[Arrival]) -> set[tuple[str, str]]:
+def _find_remote_nics(host: str, intent: Intent, arrivals: Collection[Arrival]) -> set[tuple[str, str]]:
     """Return (domain, MAC address) for the NICs that are on another host or are migrating there."""
     migrating_vms = {(arrival.topology, arrival.node) for arrival in arrivals if arrival.host != host}
     return {

@@ -10,22 +10,22 @@ from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import (
     JoiningNic,
-    OwnNetwork,
+    ManagedLibvirtNetwork,
     is_ours,
     node_name,
 )
 from vswitchctl.model.state.resources import Owner, Remark
 from vswitchctl.model.topology import EndpointNode, Topology, Vm
-from vswitchctl.topology.members import OTHER_TENANT
+from vswitchctl.topology.members import OTHER_TENANT_MESSAGE
 
-TAKEN: Final = (
+NAME_TAKEN_MESSAGE: Final = (
     "libvirt already has a network named '{}' that vswitchctl did not create; give the topology's network "
     "a different libvirt name with 'libvirt: NAME'"
 )
 NONE_REFUSED: Final[Mapping[tuple[str, str], str]] = MappingProxyType({})
 
 
-def missing(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
+def needs_definition(wanted: ManagedLibvirtNetwork, uri: str, domains: ObservedDomains) -> bool:
     """Return whether a network is missing from the libvirt at `uri`, or has different settings there."""
     defined = next(
         (network for network in domains.networks if (network.uri, network.uuid) == (uri, wanted.uuid)), None
@@ -43,7 +43,7 @@ def missing(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
     )
 
 
-def foreign(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
+def is_name_taken(wanted: ManagedLibvirtNetwork, uri: str, domains: ObservedDomains) -> bool:
     """Return whether a libvirt network that vswitchctl did not create already has the desired name."""
     return any(
         (network.uri, network.name) == (uri, wanted.name) and not is_ours(network.uuid)
@@ -51,17 +51,17 @@ def foreign(wanted: OwnNetwork, uri: str, domains: ObservedDomains) -> bool:
     )
 
 
-def obsolete(
-    wanted: Iterable[OwnNetwork], domains: ObservedDomains
+def find_obsolete_networks(
+    wanted: Iterable[ManagedLibvirtNetwork], domains: ObservedDomains
 ) -> Iterator[tuple[LibvirtNetwork, list[str]]]:
     """Yield each libvirt network that vswitchctl no longer needs, with the VMs that still use it."""
     uuids = {desired.uuid for desired in wanted}
     for network in domains.networks:
         if is_ours(network.uuid) and network.uuid not in uuids:
-            yield network, users(network, domains)
+            yield network, find_network_users(network, domains)
 
 
-def users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
+def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
     """Return the names of the domains that have a NIC in a libvirt network."""
     return [
         domain.name
@@ -72,7 +72,7 @@ def users(network: LibvirtNetwork, domains: ObservedDomains) -> list[str]:
 
 
 def joining_nics(
-    wanted: Mapping[Owner, OwnNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
+    wanted: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
     """Yield the NICs of this host that join a topology's network through libvirt.
 
@@ -92,7 +92,7 @@ def joining_nics(
         and nic.source in owner_by_name
         and (domain.uri, nic.source) not in foreign_networks
     ]
-    declared, macs = _declared(documents.values() if candidates else ())
+    declared, macs = _declared_nics_and_macs(documents.values() if candidates else ())
     for domain, nic, owner in candidates:
         if not declared.isdisjoint({(domain.uuid, nic.mac), (domain.name, nic.mac)}):
             continue
@@ -101,7 +101,7 @@ def joining_nics(
         mac_tenants = {
             mac_tenant for topology, mac_tenant in macs.get(nic.mac, ()) if topology != owner.topology
         }
-        problem = OTHER_TENANT if mac_tenants - {tenant} else ""
+        problem = OTHER_TENANT_MESSAGE if mac_tenants - {tenant} else ""
         name = node_name(domain.name)
         exact_name = "" if name == domain.name else domain.name
         yield JoiningNic(
@@ -109,7 +109,7 @@ def joining_nics(
         )
 
 
-def _declared(
+def _declared_nics_and_macs(
     documents: Iterable[Topology],
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """Return the VM NICs and the MAC addresses that the topology files declare.
@@ -133,7 +133,7 @@ def _declared(
 
 
 def network_states(
-    wanted: Mapping[Owner, OwnNetwork],
+    wanted: Mapping[Owner, ManagedLibvirtNetwork],
     uris: Iterable[str],
     domains: ObservedDomains,
     stored: Iterable[Stored],
@@ -149,10 +149,10 @@ def network_states(
         problems |= {Owner(entry.topology.name, entity): reason for entity, reason in entry.refused.items()}
     reachable_uris = [uri for uri in uris if uri not in domains.silent]
     for owner, network in wanted.items():
-        outdated_uris = [uri for uri in reachable_uris if missing(network, uri, domains)]
+        outdated_uris = [uri for uri in reachable_uris if needs_definition(network, uri, domains)]
         reasons = [refused[uri, network.name] for uri in outdated_uris if (uri, network.name) in refused]
-        if any(foreign(network, uri, domains) for uri in reachable_uris):
-            problems[owner] = TAKEN.format(network.name)
+        if any(is_name_taken(network, uri, domains) for uri in reachable_uris):
+            problems[owner] = NAME_TAKEN_MESSAGE.format(network.name)
         elif reasons:
             problems[owner] = reasons[0]
         elif outdated_uris:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.state.domains import LibvirtNetwork
-from vswitchctl.model.state.members import OwnNetwork
+from vswitchctl.model.state.members import ManagedLibvirtNetwork
 from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks, ResourcePlan
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 
 KIND = "libvirt-network"
 
@@ -17,7 +17,7 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
     """Return the new and changed libvirt networks, and a warning for each network that libvirt refuses."""
     candidate, desired, host, domains = plan
     defined = {network.uuid: network for network in domains.networks}
-    networks, warnings = own_networks(host, candidate), list[str]()
+    networks, warnings = list_desired_libvirt_networks(host, candidate), list[str]()
     added = tuple(
         ChangeView(
             action="change" if network.uuid in defined else "add", kind=KIND, name=network.name,
@@ -33,7 +33,7 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
     return ResourcePlan(added, warnings)
 
 
-def _describe_change(defined: LibvirtNetwork | None, wanted: OwnNetwork) -> str:
+def _describe_change(defined: LibvirtNetwork | None, wanted: ManagedLibvirtNetwork) -> str:
     if defined is None:
         return "declared, not there"
     settings = {
@@ -50,7 +50,7 @@ def removed_networks(plan: HostPlan) -> Iterator[ChangeView]:
     """Yield the libvirt networks that are deleted when the topology is destroyed."""
     stored, _, host, domains = plan
     defined_uuids = {network.uuid for network in domains.networks}
-    for owner, network in own_networks(host, stored).items():
+    for owner, network in list_desired_libvirt_networks(host, stored).items():
         if network.uuid in defined_uuids:
             yield ChangeView(
                 action="remove", kind=KIND, name=network.name, entity=owner.entity,

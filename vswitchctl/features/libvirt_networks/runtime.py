@@ -14,7 +14,7 @@ from vswitchctl.memo import Latest
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.host_state import EntityStatus, StatusInputs
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
@@ -35,7 +35,7 @@ class NetworkStatus:
     """Reports the networks that libvirt does not have yet, and the NICs that a network has refused."""
 
     def __init__(self) -> None:
-        self._own_networks = Latest(own_networks)
+        self._own_networks = Latest(list_desired_libvirt_networks)
 
     def __call__(self, inputs: StatusInputs) -> EntityStatus:
         topologies = [

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_network
 
-from vswitchctl.features.nat.checks_targets import targets
+from vswitchctl.features.nat.checks_targets import check_targets
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end
@@ -14,17 +14,17 @@ from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.nat import (
+    group_routers_by_outside_network,
     outer_ranges,
-    sharing_routers,
 )
 from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 
-IPV6_STAYS = (
+IPV6_NEXT_HOP_REMEDY = (
     "choose an IPv6 next hop in one of the router's 'networks', because NAT translates only IPv4 addresses"
 )
 
 
-def outer_networks(subject: Subject) -> Iterator[Issue]:
+def check_outside_networks(subject: Subject) -> Iterator[Issue]:
     """Check that each NAT router has an outside network, and a route with a next hop in that network.
 
     No router may list the outside network under `networks`.
@@ -37,7 +37,7 @@ def outer_networks(subject: Subject) -> Iterator[Issue]:
                 yield Issue(
                     (*path, key),
                     "the router uses NAT but has no outside network",
-                    _name_outside(subject, router),
+                    _suggest_outside_network(subject, router),
                 )
             continue
         where: Path = (*path, "outside")
@@ -50,10 +50,10 @@ def outer_networks(subject: Subject) -> Iterator[Issue]:
             )
             yield Issue(where, message, "add a NAT address to the router, for example 'nat: 198.51.100.10'")
         if network is not None:
-            yield from _outer(subject, name, router, network)
+            yield from _check_outside_network(subject, name, router, network)
 
 
-def _name_outside(subject: Subject, router: Router) -> str:
+def _suggest_outside_network(subject: Subject, router: Router) -> str:
     """Return the remedy for a missing `outside` key. Suggest the network of the default route's next hop."""
     via = next((route.via for route in router.routes if ip_network(route.to).prefixlen == 0), "")
     candidates = (
@@ -67,7 +67,7 @@ def _name_outside(subject: Subject, router: Router) -> str:
     return f"write 'outside: {name}', and remove network '{name}' from the router's 'networks'"
 
 
-def _outer(subject: Subject, name: str, router: Router, network: Network) -> Iterator[Issue]:
+def _check_outside_network(subject: Subject, name: str, router: Router, network: Network) -> Iterator[Issue]:
     path: Path = ("routers", name, "outside")
     outside = router.outside
     joined = router_of(subject.topology).get(outside or "")
@@ -105,14 +105,16 @@ def _outer(subject: Subject, name: str, router: Router, network: Network) -> Ite
         if ":" in route.via and is_routed(network, route.via):
             where: Path = ("routers", name, "routes", number, "via")
             yield Issue(
-                where, f"IPv6 next hop {route.via} cannot be in outside network '{outside}'", IPV6_STAYS
+                where,
+                f"IPv6 next hop {route.via} cannot be in outside network '{outside}'",
+                IPV6_NEXT_HOP_REMEDY,
             )
 
 
 def addresses(subject: Subject) -> Iterator[Issue]:
     """Check that each NAT address belongs to one router, and is otherwise unused in the outside network."""
     topology = subject.topology
-    shared = sharing_routers(topology)
+    shared = group_routers_by_outside_network(topology)
     if not shared:
         return
     occupied = _OccupiedAddresses(subject)
@@ -127,7 +129,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
                 if key == "floating":
                     path = (*path, str(IPv4Address(addresses.first)))
                 yield from occupied.issues(network, addresses, path)
-                yield from _outer_ones(subject, router, inner, addresses, path)
+                yield from _check_address_range(subject, router, inner, addresses, path)
                 numbers = range(addresses.first, addresses.last + 1)
                 other_router = next(filter(None, map(owners.get, numbers)), None)
                 other_key = next(filter(None, map(keys.get, numbers)), None)
@@ -159,7 +161,9 @@ class _OccupiedAddresses:
             for route in router.routes
             if ":" not in route.via
         }
-        self._endpoints: dict[str, dict[int, str]] = {name: {} for name in sharing_routers(topology)}
+        self._endpoints: dict[str, dict[int, str]] = {
+            name: {} for name in group_routers_by_outside_network(topology)
+        }
         for (name, address), end in subject.addresses.items():
             if name in self._endpoints and address.version == 4:
                 self._endpoints[name][int(address)] = end
@@ -218,7 +222,7 @@ def _text(addresses: Range) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def _outer_ones(
+def _check_address_range(
     subject: Subject, router: Router, inner: _InnerSubnets, addresses: Range, path: Path
 ) -> Iterator[Issue]:
     """Check that NAT addresses are unicast host addresses, and are not in the router's inside networks."""
@@ -254,12 +258,12 @@ def _outer_ones(
             )
 
 
-def outer_machines(subject: Subject) -> Iterator[Issue]:
+def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
     """Warn of endpoints in a NAT router's outside network whose host has no uplink to that network.
 
     Only a host with such an uplink knows the translated connections.
     """
-    shared = sharing_routers(subject.topology)
+    shared = group_routers_by_outside_network(subject.topology)
     if not shared or not subject.topology.hosts:
         return
     places = placement(subject.topology)
@@ -283,4 +287,4 @@ def outer_machines(subject: Subject) -> Iterator[Issue]:
             )
 
 
-HOOKS = CheckHooks(layout=(outer_networks, addresses, targets, outer_machines))
+HOOKS = CheckHooks(layout=(check_outside_networks, addresses, check_targets, check_outside_endpoints))

@@ -11,7 +11,7 @@ from operator import itemgetter
 from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.topology import Router
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.checks.vm_references import reference_issues, stray_port, unknown_endpoint
+from vswitchctl.topology.checks.vm_references import check_no_port_number, reference_issues, unknown_endpoint
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.nat import (
@@ -23,7 +23,7 @@ from vswitchctl.topology.queries.nat import (
 from vswitchctl.topology.queries.vm_references import VmName, parse_reference
 
 
-def targets(subject: Subject) -> Iterator[Issue]:
+def check_targets(subject: Subject) -> Iterator[Issue]:
     """Check the target of each floating IP and port forward.
 
     A target must be exactly one interface that has an IPv4 address in one of the router's networks.
@@ -34,9 +34,9 @@ def targets(subject: Subject) -> Iterator[Issue]:
         holders: dict[str, str] = {}
         for address, text in router.floating.items():
             path: Path = ("routers", name, "floating", address)
-            yield from _target(subject, router, text, path)
+            yield from _check_target(subject, router, text, path)
             if reference := parse_reference(text):
-                yield from stray_port(reference, path)
+                yield from check_no_port_number(reference, path)
             for end in inner_ends(subject.topology, router, text)[:1]:
                 if end in holders:
                     message = f"endpoint '{end}' already has the floating IP {holders[end]}"
@@ -50,7 +50,7 @@ def targets(subject: Subject) -> Iterator[Issue]:
                     )
                 holders.setdefault(end, address)
         yield from _repeated_references(subject, name, router)
-        yield from _forwards(subject, name, router)
+        yield from _check_forwards(subject, name, router)
 
 
 def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
@@ -77,7 +77,7 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
         by_mac.setdefault(reference.mac, address)
 
 
-def _joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
+def _check_joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
     """Check that a target VM that joins through a libvirt network gets an IPv4 address behind the router."""
     yield from reference_issues(subject, reference, path)
     name, network = reference.network, subject.network(reference.network)
@@ -93,11 +93,11 @@ def _joining_target(subject: Subject, router: Router, reference: VmName, path: P
         yield Issue(path, message, "add an IPv4 subnet to the network's 'subnets'")
 
 
-def _target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
+def _check_target(subject: Subject, router: Router, text: str, path: Path) -> Iterator[Issue]:
     topology = subject.topology
     ends = inner_ends(topology, router, text)
     if not ends and (reference := parse_reference(text)):
-        yield from _joining_target(subject, router, reference, path)
+        yield from _check_joining_target(subject, router, reference, path)
     elif not ends:
         node, _, interface_name = text.partition(":")
         if subject.is_broken("nodes", node):
@@ -149,7 +149,7 @@ def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str |
     return next(filter(None, (subject.addresses.get((name, address)) for name in router.networks)), None)
 
 
-def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
+def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
     """Check that each port forward has an outside address, valid targets and no overlapping ports."""
     ranges_by_address: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
     valid_targets = set[str]()
@@ -177,10 +177,10 @@ def _forwards(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
             yield Issue((*path, "port"), message, "choose another port, address or protocol")
         else:
             insort(port_ranges, (first, last, number))
-        yield from _receivers(subject, router, forward, path, valid_targets)
+        yield from _check_forward_targets(subject, router, forward, path, valid_targets)
 
 
-def _receivers(
+def _check_forward_targets(
     subject: Subject, router: Router, forward: Forward, path: Path, valid_targets: set[str]
 ) -> Iterator[Issue]:
     """Check the targets of a port forward. `valid_targets` collects the endpoints that passed the check."""
@@ -191,7 +191,7 @@ def _receivers(
         where: Path = (*path, "to", *([index] if len(forward.to) > 1 else []))
         end, port = split_port(subject.topology, text)
         if end not in valid_targets:
-            issues = list(_target(subject, router, end, where))
+            issues = list(_check_target(subject, router, end, where))
             yield from issues
             if not issues:
                 valid_targets.add(end)

@@ -22,15 +22,15 @@ from vswitchctl.model.document.nat import Range, pool_range
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingNat, ForwardNat, NatHop, Prefix, SwitchNat
 from vswitchctl.model.topology import Router, Topology
-from vswitchctl.topology.graph.paths import Forwarding, Wires
+from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.nat import (
     floating_target,
     forward_address,
+    group_routers_by_outside_network,
+    has_endpoint_as_next_hop,
     inner_address,
-    leaves_by_an_endpoint,
     outer_ranges,
-    sharing_routers,
     target,
 )
 from vswitchctl.topology.queries.routing import is_routed, outer_router, uplinks_of
@@ -57,8 +57,8 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
 
     A next hop that is not an endpoint of the topology is yielded once for each uplink.
     """
-    names = sharing_routers(topology).get(network, ())
-    ends = _ends(topology, network) if names else {}
+    names = group_routers_by_outside_network(topology).get(network, ())
+    ends = _endpoints_by_address(topology, network) if names else {}
     for name in names:
         router = topology.routers[name]
         owner, macs = Owner(topology.name, f"routers/{name}"), declared_macs(router)
@@ -75,7 +75,7 @@ def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
                 yield OuterHop(name, mac, onward, uplink, via not in macs, owner)
 
 
-def _ends(topology: Topology, network: str) -> dict[str, str]:
+def _endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:
     return {
         text.partition("/")[0]: end
         for end, interface in topology.endpoints().items()
@@ -84,7 +84,7 @@ def _ends(topology: Topology, network: str) -> dict[str, str]:
     }
 
 
-class OnLan(NamedTuple):
+class LanAddresses(NamedTuple):
     """The NAT addresses of an outside network on a physical LAN, grouped by the host that serves them.
 
     The active gateway host serves the addresses in `pool`. `own` contains the floating IPs of this host, and
@@ -104,31 +104,36 @@ class NatPlan:
         topology: Topology,
         tags: Mapping[str, int],
         zones: Mapping[str, int],
-        links: Wires,
+        links: LinkIndex,
         paths: Mapping[str, Forwarding],
         here: Collection[str],
     ) -> None:
         numbers = router_numbers(topology)
-        self._entries = {network: links.entry_bridges([network]) for network in sharing_routers(topology)}
-        self._of = {
+        self._entries = {
+            network: links.entry_bridges([network]) for network in group_routers_by_outside_network(topology)
+        }
+        self._routers_by_network = {
             network: {
-                name: _at_hosts(
-                    replace(_router(topology, name, numbers, tags, zones), lan=bool(links.lans.get(network))),
+                name: _assign_hosts(
+                    replace(
+                        _compile_router(topology, name, numbers, tags, zones),
+                        lan=bool(links.lans.get(network)),
+                    ),
                     *(topology, network, links, paths, here),
                 )
                 for name in names
             }
-            for network, names in sharing_routers(topology).items()
+            for network, names in group_routers_by_outside_network(topology).items()
         }
 
-    def on_lan(self, network: str) -> OnLan:
+    def on_lan(self, network: str) -> LanAddresses:
         """Return the NAT addresses of all routers that use this outside network."""
-        routers = self._of.get(network, {}).values()
+        routers = self._routers_by_network.get(network, {}).values()
         floating = [
             floating_ip for router in routers for floating_ip in router.floating if not floating_ip.pooled
         ]
         floating_addresses = {floating_ip.address for floating_ip in floating}
-        return OnLan(
+        return LanAddresses(
             tuple(
                 sorted(
                     address
@@ -147,12 +152,12 @@ class NatPlan:
         `hops` maps the name of each router to its next hops on the bridge.
         """
         for network, bridges in self._entries.items():
-            for name, router in self._of[network].items() if bridge in bridges else ():
+            for name, router in self._routers_by_network[network].items() if bridge in bridges else ():
                 router_hops = tuple(sorted(hops.get(name, ())))
                 yield replace(router, hops=router_hops) if router_hops else router
 
 
-def _router(
+def _compile_router(
     topology: Topology,
     name: str,
     numbers: Mapping[str, int],
@@ -163,12 +168,12 @@ def _router(
     network = router.outside or ""
     ranges = [addresses for addresses, _ in outer_ranges(router)]
     gateways = {int(ip_address(text)) for text in topology.networks[network].gateway}
-    parts = (part for addresses in ranges for part in _apart(addresses, gateways))
+    parts = (part for addresses in ranges for part in _split_at_gateways(addresses, gateways))
     prefixes = {prefix for part in parts for prefix in part.prefixes}
     all_addresses = {
         address for addresses in ranges for address in range(addresses.first, addresses.last + 1)
     }
-    floating = tuple(_floating(topology, router))
+    floating = tuple(_compile_floating_ips(topology, router))
     assigned = {floating_ip.number for floating_ip in floating}
     return SwitchNat(
         numbers[name],
@@ -180,7 +185,7 @@ def _router(
         (),
         None if router.nat is None else pool_range(router.nat),
         floating,
-        tuple(_forwards(topology, router)),
+        tuple(_compile_forwards(topology, router)),
         tuple(sorted(prefixes)),
         tuple(sorted(all_addresses - gateways)),
         inside=_inside_prefixes(topology, router, prefixes),
@@ -223,7 +228,7 @@ def _inside_prefixes(
     return tuple((int(prefix.network_address), prefix.prefixlen) for prefix in collapse_addresses(inside))
 
 
-def _apart(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
+def _split_at_gateways(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
     """Split an address range so that each gateway address forms a separate range.
 
     A gateway address has its own flows in the routing table.
@@ -238,11 +243,11 @@ def _apart(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
         yield Range(first, addresses.last)
 
 
-def _at_hosts(
+def _assign_hosts(
     router: SwitchNat,
     topology: Topology,
     network: str,
-    links: Wires,
+    links: LinkIndex,
     paths: Mapping[str, Forwarding],
     here: Collection[str],
 ) -> SwitchNat:
@@ -252,7 +257,7 @@ def _at_hosts(
     """
     lans = links.lans.get(network, {})
     declared = topology.routers[router.owner.entity.removeprefix("routers/")]
-    if not lans or leaves_by_an_endpoint(topology, declared):
+    if not lans or has_endpoint_as_next_hop(topology, declared):
         return router
     forwarded = {address for forward in router.forwards for address, _ in forward.targets}
     bridges = {
@@ -264,7 +269,7 @@ def _at_hosts(
     }
     floating = []
     for floating_ip in router.floating:
-        uplink = _way_out(bridges.get(floating_ip.inner), paths[network], lans)
+        uplink = _find_lan_uplink(bridges.get(floating_ip.inner), paths[network], lans)
         if uplink is None or floating_ip.inner in forwarded:
             floating.append(floating_ip._replace(pooled=True))
             continue
@@ -274,7 +279,7 @@ def _at_hosts(
     return replace(router, floating=tuple(floating), host=host)
 
 
-def _way_out(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> str | None:
+def _find_lan_uplink(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> str | None:
     """Return the uplink through which packets from a switch reach the physical LAN, or None."""
     uplink_by_switch = {paths.attached[uplink]: uplink for uplink in lans if uplink in paths.attached}
     for lan in sorted(set(lans.values())):
@@ -286,14 +291,14 @@ def _way_out(switch: str | None, paths: Forwarding, lans: Mapping[str, str]) -> 
     return None
 
 
-def _floating(topology: Topology, router: Router) -> Iterator[FloatingNat]:
+def _compile_floating_ips(topology: Topology, router: Router) -> Iterator[FloatingNat]:
     for number, address in enumerate(router.floating, 1):
         resolved = floating_target(topology, router, address)
         if resolved is not None:
             yield FloatingNat(number, pool_range(address).first, resolved.address)
 
 
-def _forwards(topology: Topology, router: Router) -> Iterator[ForwardNat]:
+def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat]:
     for number, forward in enumerate(router.forwards, 1):
         address = forward_address(router, forward)
         resolved = [target(topology, router, text) for text in forward.to]
@@ -317,7 +322,7 @@ def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
         network: [
             hop for hop in outer_hops(plan.topology, network) if hop.end in plan.paths[network].attached
         ]
-        for network in sharing_routers(plan.topology)
+        for network in group_routers_by_outside_network(plan.topology)
     }
 
 

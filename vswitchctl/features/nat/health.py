@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
-from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, limits_of
+from vswitchctl.drivers.conntrack.zone_limits import ZoneLimits, read_zone_limits
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.nat.exhausted_ports import (
     ExhaustedPorts,
@@ -26,7 +26,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.pipeline.tables import NAT_OUT_DONE
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)
@@ -135,10 +135,10 @@ class NatObserver:
         self._read_drops(snapshot.intent, bridges)
         drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
-        limits = [limits_of(datapath, appctl) for datapath in bridge_of_each(bridges)]
+        limits = [read_zone_limits(datapath, appctl) for datapath in bridge_by_datapath(bridges)]
         # Open vSwitch counts the connections of a zone only if the zone has a limit. Zones have no limits if
         # there is only one tenant, so the total of the whole table is used in that case.
-        needs_total = drop_ages and "netdev" in bridge_of_each(bridges)
+        needs_total = drop_ages and "netdev" in bridge_by_datapath(bridges)
         total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
         for router in routers:
             zone = snapshot.intent[router.topology].zones.get(router.owner.entity)

@@ -9,7 +9,7 @@ from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import wires
-from vswitchctl.topology.queries.nat import leaves_by_an_endpoint, lone_addresses
+from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards, has_endpoint_as_next_hop
 
 
 class Candidate(NamedTuple):
@@ -41,17 +41,17 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
         SharedRouter(
             name,
             network,
-            frozenset(lone_addresses(topology, topology.routers[name])),
+            frozenset(find_floating_ips_without_forwards(topology, topology.routers[name])),
             tuple(
                 Candidate(mark(topology.name, uplink), places.get(uplink, "")) for uplink in orders[network]
             ),
         )
         for name, network in outside.items()
-        if network in orders and not leaves_by_an_endpoint(topology, topology.routers[name])
+        if network in orders and not has_endpoint_as_next_hop(topology, topology.routers[name])
     )
 
 
-def host_to_copy(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
+def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
     """Return the host from which this host must copy NAT connections, or '' if there is no such host.
 
     The first standby host copies from the active gateway host. `taken` is true if this host has just become

@@ -39,7 +39,7 @@ _KINDS = (
 """This table lists the lowest rule number of each kind of NAT rule, in descending order."""
 
 
-class RouterCounted(NamedTuple):
+class RouterCounts(NamedTuple):
     """The counters of a router for one `kind` of NAT: 'source', 'floating', 'forward' or 'dropped'."""
 
     topology: str
@@ -50,7 +50,7 @@ class RouterCounted(NamedTuple):
     octets: int
 
 
-def by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounted]:
+def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
     """Yield the counters of each NAT router for each kind of NAT, summed over all bridges."""
     sums: dict[tuple[int, str], tuple[int, int]] = defaultdict(lambda: (0, 0))
     for bridge_counts in counts.values():
@@ -64,11 +64,11 @@ def by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounted]:
             if declared.outside is not None:
                 flow_cookie = cookie(Owner(name, f"routers/{router}"))
                 for _, kind in _KINDS:
-                    yield RouterCounted(name, declared.tenant, router, kind, *sums[flow_cookie, kind])
+                    yield RouterCounts(name, declared.tenant, router, kind, *sums[flow_cookie, kind])
 
 
 def _count_translations(intent: Intent, _tenants: Tenants, counts: Counts) -> Iterator[Increment]:
-    for router in by_router(intent, counts):
+    for router in sum_by_router(intent, counts):
         labels = router.topology, router.tenant, router.router
         if router.kind == DROPPED:
             yield metric_families.NAT_DROPS, labels, router.packets

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.features.routing.moved_addresses import Address, outer_uses
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 
 class Placement(NamedTuple):
@@ -32,6 +32,6 @@ def placements(topology: Topology, ports: Mapping[tuple[str, str], int]) -> dict
             for (bridge, end), port in ports.items()
             if isinstance(node := topology.nodes.get(end), Uplink) and network in (node.network, *node.trunk)
         )
-        for network in sharing_routers(topology)
+        for network in group_routers_by_outside_network(topology)
     }
     return {address: Placement(use, uplinks[address.network]) for address, use in outer_uses(topology)}

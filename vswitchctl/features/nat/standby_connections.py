@@ -13,12 +13,17 @@ from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.drivers.conntrack.select import REFRESH, missing, select_transferable, updated
+from vswitchctl.drivers.conntrack.select import (
+    REFRESH_INTERVAL,
+    apply_change,
+    find_missing_connections,
+    select_transferable,
+)
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
-from vswitchctl.features.nat.hosts import SharedRouter, host_to_copy, shared_routers
+from vswitchctl.features.nat.hosts import SharedRouter, find_source_host, shared_routers
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.conntrack import Connection
@@ -31,7 +36,7 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
 
-INTERVAL = 5.0
+COPY_INTERVAL = 5.0
 """NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
 
 TCP_REFRESH_INTERVAL = 60.0
@@ -75,15 +80,15 @@ class NatStandby(Worker, Watcher):
         last_pass = self._loop.snapshot().last_pass
         heartbeats = frozenset[int]().union(*(last_pass.ovs.heard.values() if last_pass.ovs else ()))
         settled, needs_retry, is_standby = set[Owner](), False, False
-        for owner, zone, router in tuple(self._shared()):
+        for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
             # A standby host that becomes active keeps the connections that it copied from the failed host.
             # The copy on the next standby host may be older.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
-                source = host_to_copy(router.order, self._loop.host, heartbeats, taken=is_taking_over)
-            done = not source or self._copy(owner, zone, router, source)
+                source = find_source_host(router.order, self._loop.host, heartbeats, taken=is_taking_over)
+            done = not source or self._copy_router(owner, zone, router, source)
             if is_active:
                 self._copies.pop(owner, None)
                 needs_retry |= not done
@@ -96,9 +101,9 @@ class NatStandby(Worker, Watcher):
         self._translating = frozenset(settled)
         if needs_retry:
             return RETRY_SECONDS
-        return INTERVAL if is_standby else None
+        return COPY_INTERVAL if is_standby else None
 
-    def _shared(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
+    def _list_shared_routers(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
         """Yield each NAT router that can fail over between hosts, with its owner and conntrack zone."""
         intent = self._read()
         self._routers = {name: self._routers.get(name) or Latest(shared_routers) for name in intent}
@@ -108,7 +113,7 @@ class NatStandby(Worker, Watcher):
                 if entity in stored.zones:
                     yield Owner(name, entity), stored.zones[entity], router
 
-    def _copy(self, owner: Owner, zone: int, router: SharedRouter, source: str) -> bool:
+    def _copy_router(self, owner: Owner, zone: int, router: SharedRouter, source: str) -> bool:
         """Copy the NAT connections of a router from the host `source`, and return True on success."""
         table, last_copy = connection_table(self._loop, self._appctl), self._copies.get(owner)
         if table is None:
@@ -149,8 +154,8 @@ class NatStandby(Worker, Watcher):
             ),
         )
         table.end(zone, changes.ended)
-        create(table, zone, changes.connections)
-        connections = updated(known.connections if reading.since else (), changes)
+        create_missing_connections(table, zone, changes.connections)
+        connections = apply_change(known.connections if reading.since else (), changes)
         return _refresh(table, owner, zone, known._replace(reading=reading.reading, connections=connections))
 
 
@@ -164,10 +169,10 @@ def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:
                 *(counted(count, "NAT connection"), copy.source, reason),
                 extra=about(owner),
             )
-        return copy._replace(refresh_at=now + REFRESH, tcp_refresh_at=now + TCP_REFRESH_INTERVAL)
+        return copy._replace(refresh_at=now + REFRESH_INTERVAL, tcp_refresh_at=now + TCP_REFRESH_INTERVAL)
     if now >= copy.refresh_at:
         table.inject(zone, [connection for connection in copy.connections if connection.protocol != "tcp"])
-        return copy._replace(refresh_at=now + REFRESH)
+        return copy._replace(refresh_at=now + REFRESH_INTERVAL)
     return copy
 
 
@@ -176,14 +181,14 @@ def outer_address(connection: Connection) -> str:
     return connection.original.destination if "dst" in connection.translated else connection.reply.destination
 
 
-def create(table: Conntrack, zone: int, connections: Collection[Connection]) -> None:
+def create_missing_connections(table: Conntrack, zone: int, connections: Collection[Connection]) -> None:
     """Add the missing connections to a conntrack zone, after deleting the entries that conflict with them.
 
     A packet that arrives before its connection is copied creates an entry with the same addresses and ports,
     possibly in the wrong direction.
     """
     lines = table.read(zone) if connections else frozenset[str]()
-    wanted = missing(connections, lines)
+    wanted = find_missing_connections(connections, lines)
     if wanted:
         ends = {(entry.protocol, end) for entry in wanted for end in (entry.original, entry.reply)}
         present = select_transferable(lines).connections

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.reused_zones import bridge_of_each
+from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -59,7 +59,7 @@ class NatTimeouts(Worker, Watcher):
         if last.ovs is None or last.stale:
             return None
         nat_zones = zones_with_nat(self._read(), self._loop.host)
-        zones = dict.fromkeys(bridge_of_each(last.desired.ovs.bridges), nat_zones) if nat_zones else {}
+        zones = dict.fromkeys(bridge_by_datapath(last.desired.ovs.bridges), nat_zones) if nat_zones else {}
         if zones != self._zones or (zones and time.monotonic() >= self._next_check):
             self._zones, self._next_check = None, time.monotonic() + CHECK_INTERVAL
             result = self._loop.ovs.set_zone_timeouts(zones)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from vswitchctl.model.topology import LEARN_LIMIT, AllowedPair, PortGroup
 from vswitchctl.topology.checks.addresses import bond_hint
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.loading.marked_data import Path
 
 EXEMPTIONS = ("allowed", "dhcp_server", "router")
@@ -22,7 +22,7 @@ _EMPTY_PAIR = (
 )
 
 
-def enforceable(subject: Subject) -> Iterator[Issue]:
+def check_enforceable(subject: Subject) -> Iterator[Issue]:
     """Warn about port security settings of endpoints that are linked to a Linux bridge.
 
     These endpoints share one Open vSwitch port, and the traffic between them never passes that port.
@@ -42,7 +42,7 @@ def enforceable(subject: Subject) -> Iterator[Issue]:
                 yield Issue((*placed.path, key), message, remedy, "warning")
 
 
-def learn_limits(subject: Subject) -> Iterator[Issue]:
+def check_learn_limits(subject: Subject) -> Iterator[Issue]:
     """Warn if `learn_limit` is set on an interface that may send only from its own MAC address.
 
     The switch learns no MAC addresses on such an interface.
@@ -60,7 +60,7 @@ def learn_limits(subject: Subject) -> Iterator[Issue]:
             yield Issue((*placed.path, "learn_limit"), message, "remove the key", "warning")
 
 
-def exemptions(subject: Subject) -> Iterator[Issue]:
+def check_exemptions(subject: Subject) -> Iterator[Issue]:
     for placed in subject.interfaces:
         if placed.interface.port_security:
             continue
@@ -74,14 +74,14 @@ def exemptions(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def allowed_pairs(subject: Subject) -> Iterator[Issue]:
+def check_allowed_pairs(subject: Subject) -> Iterator[Issue]:
     owners = {
         (placed.interface.network, subject.topology.endpoint_mac(placed.end)): placed.end
         for placed in subject.interfaces
     }
     for placed in subject.interfaces:
         for number, pair in enumerate(placed.interface.allowed):
-            yield from _pair(subject, placed, pair, (*placed.path, "allowed", number))
+            yield from _check_pair(subject, placed, pair, (*placed.path, "allowed", number))
             owner = owners.get((placed.interface.network, pair.mac or ""))
             if owner is not None and owner != placed.end:
                 message = (
@@ -92,12 +92,12 @@ def allowed_pairs(subject: Subject) -> Iterator[Issue]:
                 yield Issue((*placed.path, "allowed", number, "mac"), message, remedy)
     for name, network in subject.topology.networks.items():
         for group_name, group in network.portgroups.items():
-            yield from _group_pairs(
+            yield from _check_group_pairs(
                 subject, name, group, ("networks", name, "portgroups", group_name, "allowed")
             )
 
 
-def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -> Iterator[Issue]:
+def _check_group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -> Iterator[Issue]:
     """Check a port group's `allowed` entries with the same rules as an interface's entries."""
     if group.allowed and not group.port_security:
         yield Issue(path, _WITHOUT_SECURITY, "remove this key, or remove 'port_security: false'", "warning")
@@ -118,7 +118,7 @@ def _group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -
             yield Issue((*path, number, "mac"), message, "choose another MAC address")
 
 
-def _pair(subject: Subject, placed: Placed, pair: AllowedPair, path: Path) -> Iterator[Issue]:
+def _check_pair(subject: Subject, placed: PlacedInterface, pair: AllowedPair, path: Path) -> Iterator[Issue]:
     is_own_mac = pair.mac in (None, subject.topology.endpoint_mac(placed.end))
     if is_own_mac and pair.ip is None:
         yield Issue(path, *_EMPTY_PAIR)
@@ -130,4 +130,4 @@ def _pair(subject: Subject, placed: Placed, pair: AllowedPair, path: Path) -> It
         yield Issue((*path, "ip"), message, "add 'ip' to the interface", "warning")
 
 
-HOOKS = CheckHooks(layout=(enforceable, exemptions, allowed_pairs, learn_limits))
+HOOKS = CheckHooks(layout=(check_enforceable, check_exemptions, check_allowed_pairs, check_learn_limits))

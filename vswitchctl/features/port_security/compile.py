@@ -25,17 +25,19 @@ def port_security(end: Endpoint) -> PortSecurity | None:
     interface = end.interface
     if not interface.port_security:
         return None
-    sources = _sources(interface, end.mac, list(end.addresses) or None)
+    sources = _prefixes_by_mac(interface, end.mac, list(end.addresses) or None)
     own_addresses = [*end.addresses, link_local(end.mac)]
     return PortSecurity(
         end.owner,
-        tuple([_source(mac, sources[mac], own_addresses) for mac in sorted(sources)]),
+        tuple([_build_allowed_source(mac, sources[mac], own_addresses) for mac in sorted(sources)]),
         interface.dhcp_server,
         interface.router,
     )
 
 
-def _sources(interface: Interface, own_mac: int, own: list[Range] | None) -> Mapping[int, list[Range] | None]:
+def _prefixes_by_mac(
+    interface: Interface, own_mac: int, own: list[Range] | None
+) -> Mapping[int, list[Range] | None]:
     """Map each source MAC address of an interface to the IP prefixes that are allowed with it.
 
     The value None allows any IP address. `own` contains the interface's own IP addresses, and is None if the
@@ -50,7 +52,7 @@ def _sources(interface: Interface, own_mac: int, own: list[Range] | None) -> Map
     return sources
 
 
-def _source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
+def _build_allowed_source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
     """Build the port security entry for one source MAC address.
 
     `ranges` are the IP prefixes that are allowed with the MAC address. `own` are the interface's own IP
@@ -65,11 +67,11 @@ def _source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> Allow
         for own_ip in unlisted
         if not any(prefix.covers(own_ip) for prefix in allowed)
     ]
-    prefixes = _prefixes(allowed, 4), _prefixes(allowed, 6)
+    prefixes = _outermost_prefixes(allowed, 4), _outermost_prefixes(allowed, 6)
     return AllowedSource(mac, *prefixes, any_address=False, routers=tuple(routers))
 
 
-def _prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:
+def _outermost_prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, ...]:
     """Return the prefixes of one IP version, omitting each prefix that a shorter prefix covers."""
     outermost: list[Range] = []
     # Sorting puts each prefix directly before the longer prefixes that it covers.

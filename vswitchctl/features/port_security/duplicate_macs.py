@@ -24,7 +24,7 @@ CHECK = "doubled"
 REMEDY = "give the second device a different MAC address"
 
 
-class Duplicate(NamedTuple):
+class DuplicateMac(NamedTuple):
     """A MAC address that both a declared interface and a second device use.
 
     `end` names the declared interface. `seen` is the MAC table entry that shows the port of the second
@@ -48,7 +48,7 @@ class Duplicate(NamedTuple):
         )
 
 
-def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[Duplicate]:
+def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMac]:
     """Yield the duplicate MAC addresses among the learned and refused MAC table entries in `views`."""
 
     @cache
@@ -68,10 +68,10 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[Duplicate]:
         # A learned entry proves a duplicate only on the endpoint's own bridge. Another bridge may have
         # learned the MAC address before the endpoint was declared or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
-            yield Duplicate(end, view, intent[view.topology].source(f"interfaces/{end}"))
+            yield DuplicateMac(end, view, intent[view.topology].source(f"interfaces/{end}"))
 
 
-def findings(duplicates: Iterable[Duplicate], others: Iterable[FindingView]) -> Iterator[FindingView]:
+def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) -> Iterator[FindingView]:
     """Yield a `doctor` warning for each duplicate MAC address that `others` does not already report."""
     reported_text = " ".join(finding.found for finding in others if finding.check == CHECK)
     for duplicate in duplicates:
@@ -83,17 +83,21 @@ def findings(duplicates: Iterable[Duplicate], others: Iterable[FindingView]) -> 
             )  # fmt: skip
 
 
-def duplicate_events(duplicates: Iterable[Duplicate]) -> dict[FaultKey, NewEvent]:
+def duplicate_events(duplicates: Iterable[DuplicateMac]) -> dict[FaultKey, NewEvent]:
     """Return one event for each port on which a second device uses the MAC address of an interface."""
     return {
-        ("mac", duplicate.seen.topology, duplicate.end, duplicate.seen.bridge, duplicate.seen.port): _event(
-            duplicate
-        )
+        (
+            "mac",
+            duplicate.seen.topology,
+            duplicate.end,
+            duplicate.seen.bridge,
+            duplicate.seen.port,
+        ): _duplicate_event(duplicate)
         for duplicate in duplicates
     }
 
 
-def _event(duplicate: Duplicate) -> NewEvent:
+def _duplicate_event(duplicate: DuplicateMac) -> NewEvent:
     entry = duplicate.seen
     return NewEvent(
         EventKind.MAC_DUPLICATE, f"{duplicate.text}: {REMEDY}", entry.topology, f"interfaces/{duplicate.end}",

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, known_of
+from vswitchctl.diagnostics.flows.packet_fields import Headers, compatible, headers_to_known_fields
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import (
@@ -28,7 +28,7 @@ from vswitchctl.pipeline.trace_text import TraceStep
 
 _DHCP_SERVER = "endpoint {} may not act as a DHCP server without 'dhcp_server: true'"
 _ROUTER = "endpoint {} may not send router advertisements or redirects without 'router: true'"
-_GUARDS = {
+_DROP_REASONS = {
     **dict.fromkeys(("tp_src=67", "tp_dst=68", "tp_src=547", "tp_dst=546"), _DHCP_SERVER),
     **dict.fromkeys(("icmp_type=134", "icmp_type=137"), _ROUTER),
     "dl_dst=01:80:c2:00:00:00": "endpoint {} may not send spanning tree BPDUs",
@@ -43,7 +43,7 @@ _INNER_MACS = {"arp_sha": "ARP", "nd_sll": "neighbour discovery", "nd_tll": "nei
 _CLAIMED_ADDRESSES = {"arp_spa": "ARP", "nd_target": "a neighbour advertisement"}
 
 
-def refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
+def explain_refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, str]:
     """Return the interface that sent the packet, and the reason why port security dropped the packet."""
     vlan_interface = f"{source.end}.{fields.get('dl_vlan')}"
     if source.is_end and source.topology.interface(vlan_interface) is not None:
@@ -51,7 +51,7 @@ def refusal(step: TraceStep, fields: Headers, source: Sender) -> tuple[Sender, s
     if step.table != PORT_SECURITY.id:
         field = "nw_src" if "nw_src" in fields else "ipv6_src"
         return source, _wrong_address(field, fields, source)
-    guard = next((_GUARDS[part] for part in step.match.split(",") if part in _GUARDS), None)
+    guard = next((_DROP_REASONS[part] for part in step.match.split(",") if part in _DROP_REASONS), None)
     return source, guard.format(source.end) if guard else _wrong_mac_or_claim(fields, source)
 
 
@@ -109,7 +109,10 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
 def _is_none_of(field: str, fields: Headers, macs: Sequence[str]) -> bool:
     """Check that the packet has `field`, and that its possibly masked value matches none of `macs`."""
     return field in fields and not any(
-        compatible(known_of({"dl_src": fields[field]}), known_of({"dl_src": mac})) for mac in macs
+        compatible(
+            headers_to_known_fields({"dl_src": fields[field]}), headers_to_known_fields({"dl_src": mac})
+        )
+        for mac in macs
     )
 
 
@@ -120,7 +123,7 @@ def _with_alternatives(reason: str, addresses: Sequence[str]) -> str:
 
 
 def _explain_drop(drop: Drop) -> Decision:
-    sender, reason = refusal(drop.step, drop.packet.fields, drop.source)
+    sender, reason = explain_refusal(drop.step, drop.packet.fields, drop.source)
     reason += drop.origins.line(sender.owner)
     return Decision("dropped", f"dropped by port security: {reason}", drop.last, reason=reason)
 

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from vswitchctl.features.qos.checks_guaranteed_rates import guarantees, may_be_kernel
-from vswitchctl.features.qos.guaranteed_rates import NO_QUEUES, WITHOUT_QUEUES, unqueued
+from vswitchctl.features.qos.checks_guaranteed_rates import check_guaranteed_rates, may_be_kernel
+from vswitchctl.features.qos.guaranteed_rates import (
+    NO_QUEUES_REASON,
+    NO_QUEUES_REMEDY,
+    find_unsupported_queues,
+)
 from vswitchctl.model.document.qos import BothWays, burst_bits, rate_bits
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.topology import Interface, LinuxBridge, Qos, Topology, Vm, split_end
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.notes import policy_users, unused_note
 
-INSTEAD = "remove 'mechanism', so that meters enforce max_rate and max_pps in both directions"
-REFUSED = {
+USE_METERS_REMEDY = "remove 'mechanism', so that meters enforce max_rate and max_pps in both directions"
+UNSUPPORTED_MECHANISMS = {
     "police": (
         "'mechanism: police' is not supported. Policing does not work on the userspace datapath. On "
         "the kernel datapath, policing has no advantage over a meter and does not count the dropped "
@@ -28,18 +32,18 @@ REFUSED = {
 `tests/dataplane/test_mechanisms.py` demonstrates each reason.
 """
 
-ETHERNET = 18
+TAGGED_HEADER_SIZE = 18
 """The bytes of an Ethernet header (IEEE 802.3) plus a 4-byte 802.1Q tag. Meters count these bytes."""
 
 
-MOST_RATE = 0xFFFFFFFF * 8
+MAX_QUEUE_RATE = 0xFFFFFFFF * 8
 """The maximum rate of a queue, in bit/s.
 
 Open vSwitch 3.1 stores the rate as a 32-bit number of bytes per second (struct htb_class).
 """
 
 
-def profiles(subject: Subject) -> Iterator[Issue]:
+def check_profiles(subject: Subject) -> Iterator[Issue]:
     """Check that each QoS profile sets at least one value, and that its values are consistent."""
     for name, profile in subject.topology.qos.items():
         path: Path = ("qos", name)
@@ -48,18 +52,20 @@ def profiles(subject: Subject) -> Iterator[Issue]:
             yield Issue(
                 path, "the QoS profile does not set any rate", "add a rate, for example 'max_rate: 100mbit'"
             )
-        if profile.mechanism in REFUSED:
-            yield Issue((*path, "mechanism"), REFUSED[profile.mechanism], INSTEAD)
-        yield from _queued(path, profile)
-        yield from _above_max(path, profile)
+        if profile.mechanism in UNSUPPORTED_MECHANISMS:
+            yield Issue((*path, "mechanism"), UNSUPPORTED_MECHANISMS[profile.mechanism], USE_METERS_REMEDY)
+        yield from _check_queue_rates(path, profile)
+        yield from _check_against_max_rate(path, profile)
 
 
-def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
+def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
     """Check that a queue can enforce the rates of a QoS profile.
 
     A queue limits only the packets that leave the switch, and supports rates only up to MOST_RATE.
     """
-    inbound_rate = _way(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
+    inbound_rate = (
+        _value_for_direction(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None
+    )
     if profile.mechanism == "queue" and inbound_rate is None and profile.min_rate is None:
         yield Issue(
             (*path, "mechanism"),
@@ -73,14 +79,14 @@ def _queued(path: Path, profile: Qos) -> Iterator[Issue]:
             ),
         )
     for key, rate in (("max_rate", inbound_rate), ("min_rate", profile.min_rate)):
-        if rate is not None and rate_bits(rate) > MOST_RATE:
+        if rate is not None and rate_bits(rate) > MAX_QUEUE_RATE:
             yield Issue(
                 (*path, key), f"rate {rate} is higher than a queue supports", "use a rate of at most 34gbit"
             )
 
 
-def _above_max(path: Path, profile: Qos) -> Iterator[Issue]:
-    outbound_rate = _way(profile.max_rate, inbound=False)
+def _check_against_max_rate(path: Path, profile: Qos) -> Iterator[Issue]:
+    outbound_rate = _value_for_direction(profile.max_rate, inbound=False)
     if (
         profile.min_rate is not None
         and outbound_rate is not None
@@ -92,7 +98,10 @@ def _above_max(path: Path, profile: Qos) -> Iterator[Issue]:
         )
         yield Issue((*path, "min_rate"), message, f"set min_rate to at most {outbound_rate}")
     for inbound in (True, False):
-        burst, rate = _way(profile.burst, inbound), _way(profile.max_rate, inbound)
+        burst, rate = (
+            _value_for_direction(profile.burst, inbound),
+            _value_for_direction(profile.max_rate, inbound),
+        )
         if burst is None:
             continue
         burst_path: Path = (*path, "burst")
@@ -108,20 +117,25 @@ def _above_max(path: Path, profile: Qos) -> Iterator[Issue]:
             return
 
 
-def _way(value: BothWays | None, inbound: bool) -> str | None:
+def _value_for_direction(value: BothWays | None, inbound: bool) -> str | None:
     setting: str | None = None if value is None else value.way(inbound)
     return setting
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
     """Report the QoS and storm control settings of interfaces that their bridge cannot enforce."""
-    linux_bridges, without_queues = _hidden(subject), dict(unqueued(subject.topology, may_be_kernel))
+    linux_bridges, without_queues = (
+        _linux_bridges_by_endpoint(subject),
+        dict(find_unsupported_queues(subject.topology, may_be_kernel)),
+    )
     paths: dict[str, Path] = {placed.end: (*placed.path, "qos") for placed in subject.interfaces}
     for end, bridge in without_queues.items():
         path = paths.get(end, ("nodes", end, "rate"))
-        yield Issue(path, f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES}", WITHOUT_QUEUES)
+        yield Issue(
+            path, f"bridge '{bridge}' has 'datapath: netdev', but {NO_QUEUES_REASON}", NO_QUEUES_REMEDY
+        )
     for placed in subject.interfaces:
-        yield from interface_profile(subject, placed, linux_bridges.get(placed.end))
+        yield from check_interface_profile(subject, placed, linux_bridges.get(placed.end))
         if placed.end in linux_bridges and subject.topology.storm(placed.end):
             yield Issue(
                 (*placed.path, "storm") if placed.interface.storm else placed.path,
@@ -136,7 +150,9 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def interface_profile(subject: Subject, placed: Placed, hidden_by: str | None) -> Iterator[Issue]:
+def check_interface_profile(
+    subject: Subject, placed: PlacedInterface, hidden_by: str | None
+) -> Iterator[Issue]:
     """Check that the QoS profile of an interface exists and can be enforced.
 
     `hidden_by` is the Linux bridge to which the interface is linked, or None.
@@ -173,18 +189,18 @@ def interface_profile(subject: Subject, placed: Placed, hidden_by: str | None) -
             ),
             "link the endpoint to an Open vSwitch bridge",
         )
-    yield from _smaller_than_a_frame(subject, placed.interface, profile, path)
+    yield from _check_burst_fits_frame(subject, placed.interface, profile, path)
 
 
-def _smaller_than_a_frame(
+def _check_burst_fits_frame(
     subject: Subject, interface: Interface, profile: Qos, path: Path
 ) -> Iterator[Issue]:
     network = subject.network(interface.network)
     if network is None:
         return
-    frame = 8 * ((interface.mtu or network.mtu) + ETHERNET)
+    frame = 8 * ((interface.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     for inbound in (True, False):
-        burst = _way(profile.burst, inbound)
+        burst = _value_for_direction(profile.burst, inbound)
         if burst is not None and burst_bits(burst) // 1000 * 1000 < frame:
             yield Issue(
                 path,
@@ -197,7 +213,7 @@ def _smaller_than_a_frame(
             return
 
 
-def _hidden(subject: Subject) -> dict[str, str]:
+def _linux_bridges_by_endpoint(subject: Subject) -> dict[str, str]:
     """Map each endpoint that is linked to a Linux bridge to the name of that bridge."""
     return {
         end: peer
@@ -216,4 +232,4 @@ def unused_profile_notes(topology: Topology, sources: Mapping[str, str]) -> Iter
             yield unused_note(sources, "qos", name, "QoS profile")
 
 
-HOOKS = CheckHooks(layout=(profiles, interfaces, guarantees), notes=(unused_profile_notes,))
+HOOKS = CheckHooks(layout=(check_profiles, interfaces, check_guaranteed_rates), notes=(unused_profile_notes,))

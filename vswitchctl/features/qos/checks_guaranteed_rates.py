@@ -8,17 +8,17 @@ from collections.abc import Iterator
 from vswitchctl.features.qos.guaranteed_rates import (
     QueuedPort,
     attachments,
+    find_unsupported_queues,
     guaranteed_rate,
     may_have_queues,
     queued_ports,
-    unqueued,
 )
 from vswitchctl.model.state.queue import rate_text
 from vswitchctl.model.topology import Bridge, Topology, Uplink
 from vswitchctl.plurals import counted
 from vswitchctl.topology.checks.subject import Issue, Subject
 
-MOST_QUEUES = 4096
+MAX_QUEUES = 4096
 """The maximum number of QoS queues in a topology.
 
 ovs-vswitchd reconfigures all queues whenever a port is added or deleted, which takes 0.2 s for this many
@@ -34,22 +34,22 @@ def may_be_kernel(bridge: Bridge) -> bool:
     return bridge.datapath != "netdev"
 
 
-def guarantees(subject: Subject) -> Iterator[Issue]:
+def check_guaranteed_rates(subject: Subject) -> Iterator[Issue]:
     """Check that a queue enforces each guaranteed rate, and that the rates fit each port's capacity."""
     topology = subject.topology
     ends = attachments(topology) if may_have_queues(topology) else {}
-    refused = {end for end, _ in unqueued(topology, may_be_kernel)}
+    refused = {end for end, _ in find_unsupported_queues(topology, may_be_kernel)}
     senders = [end for end in ends if end not in refused and guaranteed_rate(topology, end)]
     if not senders:
         return
     count, enforced, overcommitted_ports = 0, set[str](), list[QueuedPort]()
     for port in queued_ports(topology, may_be_kernel, ends, ends):
         count += len(port.guaranteed)
-        if count > MOST_QUEUES:
+        if count > MAX_QUEUES:
             yield Issue(
                 ("qos",),
                 (
-                    f"the topology needs too many queues (the limit is {MOST_QUEUES}). Each interface "
+                    f"the topology needs too many queues (the limit is {MAX_QUEUES}). Each interface "
                     "with a min_rate needs its own queue on every rate-shaping port. These ports are "
                     "the uplinks and all interfaces that use 'mechanism: queue' for max_rate"
                 ),
@@ -62,14 +62,14 @@ def guarantees(subject: Subject) -> Iterator[Issue]:
         enforced |= port.guaranteed.keys()
         if port.rate and port.promised > port.rate:
             if isinstance(topology.nodes.get(port.end), Uplink):
-                yield _overcommitted(port)
+                yield _overcommitted_uplink_issue(port)
             else:
                 overcommitted_ports.append(port)
-    yield from _held_nowhere(topology, [end for end in senders if end not in enforced])
-    yield from _short(topology, overcommitted_ports)
+    yield from _warn_unenforced(topology, [end for end in senders if end not in enforced])
+    yield from _warn_overcommitted_interfaces(topology, overcommitted_ports)
 
 
-def _overcommitted(uplink: QueuedPort) -> Issue:
+def _overcommitted_uplink_issue(uplink: QueuedPort) -> Issue:
     largest_sender = max(uplink.guaranteed, key=lambda end: uplink.guaranteed[end])
     return Issue(
         ("nodes", uplink.end, "rate"),
@@ -82,12 +82,13 @@ def _overcommitted(uplink: QueuedPort) -> Issue:
     )
 
 
-def _held_nowhere(topology: Topology, senders: list[str]) -> Iterator[Issue]:
-    for profile, ends in _by_profile(topology, senders).items():
+def _warn_unenforced(topology: Topology, senders: list[str]) -> Iterator[Issue]:
+    for profile, ends in _group_by_profile(topology, senders).items():
         yield Issue(
             ("qos", profile, "min_rate"),
             (
-                f"min_rate has no effect for endpoint {_some(ends)}, because the endpoint's traffic "
+                f"min_rate has no effect for endpoint {_summarize_endpoints(ends)}, "
+                "because the endpoint's traffic "
                 "does not pass through any queue. Uplinks have queues. An interface has queues only if "
                 "its max_rate uses 'mechanism: queue'"
             ),
@@ -95,10 +96,10 @@ def _held_nowhere(topology: Topology, senders: list[str]) -> Iterator[Issue]:
         )
 
 
-def _short(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
+def _warn_overcommitted_interfaces(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
     """Warn about interfaces whose `max_rate` is below the sum of their senders' guaranteed rates."""
     by_end = {port.end: port for port in ports}
-    for profile, ends in _by_profile(topology, list(by_end)).items():
+    for profile, ends in _group_by_profile(topology, list(by_end)).items():
         worst = max((by_end[end] for end in ends), key=lambda port: port.promised / port.rate)
         yield Issue(
             ("qos", profile, "max_rate"),
@@ -112,7 +113,7 @@ def _short(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
         )
 
 
-def _by_profile(topology: Topology, ends: list[str]) -> dict[str, list[str]]:
+def _group_by_profile(topology: Topology, ends: list[str]) -> dict[str, list[str]]:
     ends_by_profile = defaultdict[str, list[str]](list)
     for end in ends:
         interface = topology.interface(end)
@@ -120,6 +121,6 @@ def _by_profile(topology: Topology, ends: list[str]) -> dict[str, list[str]]:
     return ends_by_profile
 
 
-def _some(ends: list[str]) -> str:
+def _summarize_endpoints(ends: list[str]) -> str:
     more = f" and {len(ends) - 1} more" if len(ends) > 1 else ""
     return f"'{ends[0]}'{more}"

@@ -17,7 +17,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits
 from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
 
-BURST_PART = 4
+BURST_DIVISOR = 4
 """The default burst is the rate divided by this number, which gives 250 ms of traffic.
 
 A TCP sender that loses the last segments in flight pauses for at least 200 ms (TCP_RTO_MIN in Linux's
@@ -25,10 +25,10 @@ net/tcp.h). The burst must hold the tokens that the meter accumulates during thi
 reached half of the rate with a burst of 100 ms, and 98% with 250 ms.
 """
 
-FRAMES = 2
+MIN_BURST_FRAMES = 2
 """The default burst holds at least this many full-size frames, so that low rates still pass frames."""
 
-HEADER = 18
+TAGGED_HEADER_SIZE = 18
 """The bytes of an Ethernet header and an 802.1Q tag. Meters count these bytes, but the MTU does not."""
 
 
@@ -45,10 +45,10 @@ def port_limits(
         return None
     number = meters[end] if profile is not None and profile.min_rate is not None else meters.get(end, 0)
     network = topology.networks.get(peer.network or "")
-    return (items or Items()).get(end, _limits, topology.name, end, peer, network, profile, number)
+    return (items or Items()).get(end, _build_port_limits, topology.name, end, peer, network, profile, number)
 
 
-def _limits(
+def _build_port_limits(
     topology: str,
     end: str,
     peer: Interface | Uplink,
@@ -59,24 +59,24 @@ def _limits(
     storm = peer.storm if network is None else peer.storm.over(network.storm)
     entity, frame = f"nodes/{end}", 0
     if isinstance(peer, Interface) and network is not None:
-        entity, frame = f"interfaces/{end}", 8 * ((peer.mtu or network.mtu) + HEADER)
+        entity, frame = f"interfaces/{end}", 8 * ((peer.mtu or network.mtu) + TAGGED_HEADER_SIZE)
     profile = profile or Qos()
     return PortLimits(
         Owner(topology, entity),
         number,
-        rate_from=_rate(profile, frame, inbound=False),
-        packets_from=_packets(_way(profile.max_pps, inbound=False)),
-        rate_to=None if profile.mechanism == "queue" else _rate(profile, frame, inbound=True),
-        packets_to=_packets(_way(profile.max_pps, inbound=True)),
-        broadcast=_packets(storm.broadcast),
-        multicast=_packets(storm.multicast),
-        unknown_unicast=_packets(storm.unknown_unicast),
+        rate_from=_bit_rate_limit(profile, frame, inbound=False),
+        packets_from=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=False)),
+        rate_to=None if profile.mechanism == "queue" else _bit_rate_limit(profile, frame, inbound=True),
+        packets_to=_packet_rate_limit(_value_for_direction(profile.max_pps, inbound=True)),
+        broadcast=_packet_rate_limit(storm.broadcast),
+        multicast=_packet_rate_limit(storm.multicast),
+        unknown_unicast=_packet_rate_limit(storm.unknown_unicast),
         dscp=None if profile.dscp is None else dscp_number(profile.dscp),
         queue=0 if profile.min_rate is None else queue_number(number),
     )
 
 
-def limits_what_comes_in(topology: Topology, end: str) -> bool:
+def has_inbound_meter(topology: Topology, end: str) -> bool:
     """Return whether a meter limits the traffic to the endpoint."""
     interface = topology.interface(end)
     profile = topology.qos.get(interface.qos or "") if interface is not None else None
@@ -86,12 +86,12 @@ def limits_what_comes_in(topology: Topology, end: str) -> bool:
     return any(value is not None and value.way(inbound=True) is not None for value in (rate, profile.max_pps))
 
 
-def _way(value: BothWays | None, inbound: bool) -> int | None:
+def _value_for_direction(value: BothWays | None, inbound: bool) -> int | None:
     setting: int | None = None if value is None else value.way(inbound)
     return setting
 
 
-def _rate(profile: Qos, frame: int, inbound: bool) -> Limit | None:
+def _bit_rate_limit(profile: Qos, frame: int, inbound: bool) -> Limit | None:
     """Return a profile's rate and burst for one direction in kilobits, or None if there is no limit."""
     if profile.max_rate is None or profile.max_rate.way(inbound) is None:
         return None
@@ -99,11 +99,11 @@ def _rate(profile: Qos, frame: int, inbound: bool) -> Limit | None:
     burst = profile.burst.way(inbound) if profile.burst is not None else None
     if burst is not None:
         return Limit(rate, burst_bits(burst) // 1000)
-    return Limit(rate, max(rate // BURST_PART, -(-FRAMES * frame // 1000)))
+    return Limit(rate, max(rate // BURST_DIVISOR, -(-MIN_BURST_FRAMES * frame // 1000)))
 
 
-def _packets(rate: int | None) -> Limit | None:
-    return None if rate is None else Limit(rate, max(rate // BURST_PART, 1))
+def _packet_rate_limit(rate: int | None) -> Limit | None:
+    return None if rate is None else Limit(rate, max(rate // BURST_DIVISOR, 1))
 
 
 @step(ITEMS, LAYOUT, METERS, port_numbers)
@@ -120,7 +120,7 @@ def _port_limits(
 
 @step(LAYOUT, all_endpoints)
 def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> list[str]:
-    return [end for end in endpoints if limits_what_comes_in(layout, end)] if layout.qos else []
+    return [end for end in endpoints if has_inbound_meter(layout, end)] if layout.qos else []
 
 
 @step(forwarding_plan, port_numbers, _limited_receivers)

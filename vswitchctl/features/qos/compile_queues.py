@@ -10,15 +10,15 @@ from vswitchctl.compiler.inputs import HOME_HOST, HOST, LAYOUT, METERS, SYSTEM_D
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring, datapath_type
 from vswitchctl.features.qos.guaranteed_rates import (
-    NO_QUEUES,
-    WITHOUT_QUEUES,
+    NO_QUEUES_REASON,
+    NO_QUEUES_REMEDY,
     attachments,
     entity_of,
+    find_unsupported_queues,
     guaranteed_rate,
     may_have_queues,
     queue_rate,
     queued_ports,
-    unqueued,
 )
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec
@@ -84,9 +84,9 @@ def _queues(
         },
         {
             Owner(topology.name, entity_of(end)): Remark(
-                "failed", f"bridge '{bridge}': {NO_QUEUES}; {WITHOUT_QUEUES}"
+                "failed", f"bridge '{bridge}': {NO_QUEUES_REASON}; {NO_QUEUES_REMEDY}"
             )
-            for end, bridge in unqueued(local, on_kernel)
+            for end, bridge in find_unsupported_queues(local, on_kernel)
         },
     )
 

@@ -19,14 +19,14 @@ from vswitchctl.model.document.qos import rate_bits
 from vswitchctl.model.topology import Bridge, Qos, Topology, Uplink
 from vswitchctl.topology.graph.components import components
 
-NO_QUEUES = (
+NO_QUEUES_REASON = (
     "settings that use queues ('min_rate', 'mechanism: queue', or an uplink's 'rate') need the kernel "
     "datapath. The userspace datapath does not keep traffic in separate queues, so congestion on one port "
     "causes packet loss on other ports"
 )
 """`tests/dataplane/test_mechanisms.py` demonstrates why queues fail on the userspace datapath."""
 
-WITHOUT_QUEUES = (
+NO_QUEUES_REMEDY = (
     "to use queues, run 'modprobe openvswitch' and set 'datapath' to 'auto' or 'system'. To work without "
     "queues, remove 'mechanism' and 'min_rate'. The limits 'max_rate' and 'max_pps' do not need queues"
 )
@@ -120,8 +120,8 @@ def queued_ports(
     `on_kernel` checks whether a bridge uses the kernel datapath. `senders` contains the sending interfaces,
     and `ports` contains the interfaces and uplinks to examine. Both arguments map a name to its bridge.
     """
-    bridge_groups = _joined_bridges(topology, on_kernel)
-    domains = _routed_domains(topology)
+    bridge_groups = _group_patched_bridges(topology, on_kernel)
+    domains = _group_routed_networks(topology)
     guaranteed = defaultdict[tuple[str, str], dict[str, int]](dict)
     for end, bridge in senders.items():
         rate = guaranteed_rate(topology, end)
@@ -150,7 +150,9 @@ def entity_of(end: str) -> str:
     return f"interfaces/{end}" if ":" in end else f"nodes/{end}"
 
 
-def unqueued(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Iterator[tuple[str, str]]:
+def find_unsupported_queues(
+    topology: Topology, on_kernel: Callable[[Bridge], bool]
+) -> Iterator[tuple[str, str]]:
     """Yield (interface or uplink, bridge) for each port that needs queues on a datapath without queues."""
     for end, bridge in attachments(topology).items() if may_have_queues(topology) else ():
         node = topology.nodes[bridge]
@@ -160,7 +162,7 @@ def unqueued(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Iterato
             yield end, bridge
 
 
-def _joined_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Mapping[str, str]:
+def _group_patched_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Mapping[str, str]:
     """Group the bridges on the kernel datapath that are connected by patch ports.
 
     The result maps each bridge to the representative bridge of its group.
@@ -177,7 +179,7 @@ def _joined_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> 
     return _representatives(kernel, patches)
 
 
-def _routed_domains(topology: Topology) -> Mapping[str, str]:
+def _group_routed_networks(topology: Topology) -> Mapping[str, str]:
     """Group the networks that routers connect, and map each network to its group's representative."""
     routed = (
         (router.networks[0], network) for router in topology.routers.values() for network in router.networks

@@ -7,14 +7,14 @@ from collections.abc import Callable, Collection, Mapping
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.guaranteed_rates import (
-    NO_QUEUES,
-    WITHOUT_QUEUES,
+    NO_QUEUES_REASON,
+    NO_QUEUES_REMEDY,
     QueuedPort,
     attachments,
     entity_of,
+    find_unsupported_queues,
     may_have_queues,
     queued_ports,
-    unqueued,
 )
 from vswitchctl.model.meter import meter_id
 from vswitchctl.model.state.queue import rate_text
@@ -67,10 +67,10 @@ def refuse_uplink_queues(
                     "'min_rate' from the topology"
                 ),
             )
-        _refuse_too_much(device, port, link_speeds.get(device, 0))
+        _refuse_rate_above_link_speed(device, port, link_speeds.get(device, 0))
 
 
-def _refuse_too_much(device: str, port: QueuedPort, speed: int) -> None:
+def _refuse_rate_above_link_speed(device: str, port: QueuedPort, speed: int) -> None:
     wanted = max(port.rate, port.promised)
     if speed and wanted > speed:
         message = (
@@ -93,12 +93,14 @@ def refuse_unenforced(topology: Topology, facts: Facts, most_meters: Callable[[s
     """
     unsupported = [
         entity_of(end)
-        for end, _ in unqueued(topology, lambda bridge: datapath_type(bridge, facts) == "system")
+        for end, _ in find_unsupported_queues(
+            topology, lambda bridge: datapath_type(bridge, facts) == "system"
+        )
     ]
     if unsupported:
         raise Conflict(
-            f"{join_first(unsupported)}: this host uses the userspace datapath, but {NO_QUEUES}",
-            WITHOUT_QUEUES,
+            f"{join_first(unsupported)}: this host uses the userspace datapath, but {NO_QUEUES_REASON}",
+            NO_QUEUES_REMEDY,
         )
     if not topology.limited():
         return

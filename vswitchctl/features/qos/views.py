@@ -25,7 +25,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 Direction = Literal["in", "out"]
 
-KINDS: tuple[tuple[Direction, str], ...] = (
+METER_SLOT_KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
@@ -65,18 +65,20 @@ def meter_views(
             entity, direction, limits = f"tenants/{tenant}" if tenant else "", "out", "packet-ins"
         elif is_ours(identifier):
             number, slot = divmod(identifier - OURS.start, SLOTS)
-            direction, limits = KINDS[slot] if slot < len(KINDS) else ("", "")
+            direction, limits = METER_SLOT_KINDS[slot] if slot < len(METER_SLOT_KINDS) else ("", "")
             end = ends.get(number, "")
             kind = "interfaces" if ":" in end else "nodes"
             entity = f"{kind}/{end}" if end else ""
-        yield _meter(
+        yield _build_meter_view(
             bridge, identifier, value, counts.get(identifier, NO_COUNT),
             topology=owner.topology if is_ours(identifier) else "", entity=entity, direction=direction,
             limits=limits, source=stored.sources.get(entity) if stored is not None else None,
         )  # fmt: skip
 
 
-def _meter(bridge: str, identifier: int, value: MeterValue, count: MeterCount, **about: object) -> MeterView:
+def _build_meter_view(
+    bridge: str, identifier: int, value: MeterValue, count: MeterCount, **about: object
+) -> MeterView:
     unit, rate, burst = meter_parts(value) or ("", 0, 0)
     return MeterView.model_validate(
         {
@@ -141,7 +143,7 @@ class QosCounterService:
         Raise NotFound for an unknown bridge, and Unreachable if the switch does not reply.
         """
         names = self._flows.names()
-        return tuple(view for name in _bridges(names, bridge) for view in self._meters(names, name))
+        return tuple(view for name in _select_bridges(names, bridge) for view in self._meters(names, name))
 
     def _meters(self, names: HostNames, bridge: str) -> Iterator[MeterView]:
         """Yield the meters of a bridge. Yield nothing if the datapath does not support meters."""
@@ -158,7 +160,7 @@ class QosCounterService:
         Unreachable if the switch does not reply.
         """
         names = self._flows.names()
-        bridges = _bridges(names, bridge)
+        bridges = _select_bridges(names, bridge)
         queues = tuple(queue for name in bridges for queue in self._loop.at(name).ovs.queues([name]))
         counts: dict[str, Mapping[tuple[int, int], QueueCount]] = {}
         for name in {queue.port.bridge for queue in queues if queue.number is not None or queue.config}:
@@ -168,7 +170,7 @@ class QosCounterService:
         return queue_views(names, queues, counts)
 
 
-def _bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
+def _select_bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
     """Return the given bridge, or all bridges if `bridge` is None. Raise NotFound if it is unknown."""
     if bridge is None:
         return tuple(sorted(names.bridges))

@@ -20,10 +20,16 @@ from dataclasses import dataclass
 from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
-from openflow_apps.switching.l2 import copies_to
+from openflow_apps.switching.l2 import send_to_ports
 from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.features.nat.outer_addresses import Placement, placements
-from vswitchctl.features.routing.moved_addresses import Address, Audience, Holder, holders, moved
+from vswitchctl.features.routing.moved_addresses import (
+    Address,
+    AnnouncementPorts,
+    Holder,
+    find_moved_addresses,
+    holders,
+)
 from vswitchctl.memo import same
 from vswitchctl.model.state.host_device import host_port_peer
 from vswitchctl.model.state.intent import Intent, Stored
@@ -37,14 +43,14 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
-MAX_FORMER = 10_000
+MAX_RELEASED_ADDRESSES = 10_000
 """The maximum number of released IP addresses per topology whose last MAC address is remembered."""
 
 
 @dataclass(slots=True)
-class _Known:
+class _CachedTopology:
     """The version of a topology that was last checked for moved IP addresses.
 
     `holders` maps each address to its owner. A released address maps to its last owner.
@@ -65,7 +71,7 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
     def __init__(self, read_intent: Callable[[], Intent]) -> None:
         self._read_intent = read_intent
-        self._known: dict[str, _Known] = {}
+        self._known: dict[str, _CachedTopology] = {}
         self._outer: dict[str, dict[Address, Placement]] = {}
 
     def is_affected(self, before: Pass, after: Pass) -> bool:
@@ -88,9 +94,9 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[TopologyAddress]:
         @cache
-        def audience_in(topology: str) -> Audience:
+        def audience_in(topology: str) -> AnnouncementPorts:
             stored = self._known[topology].stored
-            return Audience(stored, {**_ports(stored, last_pass), **_host_ports(stored, last_pass)})
+            return AnnouncementPorts(stored, {**_ports(stored, last_pass), **_host_ports(stored, last_pass)})
 
         def build_frames(subject: TopologyAddress) -> Iterator[Frames]:
             topology, address = subject
@@ -100,7 +106,7 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
                 return
             frame = address_announcement(holder.mac.to_bytes(6, "big"), address.packed, router=holder.router)
             for bridge, ports in audience_in(topology).of(address.network, holder):
-                yield Frames(bridge, copies_to(ports, tag, frame), copies=len(ports))
+                yield Frames(bridge, send_to_ports(ports, tag, frame), copies=len(ports))
 
         return build_frames
 
@@ -115,21 +121,21 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         the old host would draw the VM's traffic back to that host.
         """
         cached = self._known.get(name)
-        if cached is not None and _same_machines(cached.stored, stored):
+        if cached is not None and _has_same_layout(cached.stored, stored):
             cached.stored = stored
             return
         current = holders(stored.topology)
         former = {} if cached is None else cached.holders
         if cached is not None and cached.stored.generation != stored.generation:
-            yield from moved(former, current)
+            yield from find_moved_addresses(former, current)
         released = [(address, holder) for address, holder in former.items() if address not in current]
-        self._known[name] = _Known(stored, {**dict(released[-MAX_FORMER:]), **current})
+        self._known[name] = _CachedTopology(stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current})
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
         """Return the outside NAT addresses whose placement has changed since the previous call."""
         topology = stored.topology
         former = self._outer.pop(topology.name, {})
-        if last.ovs is None or not sharing_routers(topology):
+        if last.ovs is None or not group_routers_by_outside_network(topology):
             return []
         down = {(key.bridge, last.ovs.ofports.get(key)) for key in last.ovs.down}
         ports = {place: port for place, port in _ports(stored, last).items() if (place[0], port) not in down}
@@ -163,7 +169,7 @@ def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
     }
 
 
-def _same_machines(before: Stored, now: Stored) -> bool:
+def _has_same_layout(before: Stored, now: Stored) -> bool:
     """Check that two topology versions share the same node, link, network and router objects."""
     old_parts, new_parts = (
         (version.topology.nodes, version.topology.links, version.topology.networks, version.topology.routers)

@@ -14,13 +14,13 @@ from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import AnyNetwork, RoutedSubnets, routed_subnets
 
-HOLDS = (
+NEXT_HOP_REMEDY = (
     "use an endpoint's address as the next hop. The address must be in the endpoint's 'ip' key or "
     "'allowed' key. For a next hop on a physical LAN, connect the network to exactly one uplink or LAN"
 )
 
 
-def gateways(subject: Subject) -> Iterator[Issue]:
+def check_gateways(subject: Subject) -> Iterator[Issue]:
     """Check that each gateway has a router and is an unused host address in a subnet of its network."""
     for name, network in subject.topology.networks.items():
         if network.gateway and name not in subject.routers and not subject.lacks("routers"):
@@ -45,10 +45,12 @@ def gateways(subject: Subject) -> Iterator[Issue]:
                     f"gateway address {text} is already used by endpoint '{owner}'",
                     "change either the gateway address or the endpoint's address",
                 )
-            yield from _in_subnet(network, text, path, seen)
+            yield from _check_gateway_subnet(network, text, path, seen)
 
 
-def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, str]) -> Iterator[Issue]:
+def _check_gateway_subnet(
+    network: Network, text: str, path: Path, seen: dict[AnyNetwork, str]
+) -> Iterator[Issue]:
     address = ip_address(text)
     subnet = index_subnets(network.subnets).find(address)
     if subnet is None:
@@ -56,7 +58,7 @@ def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, s
         remedy = (
             f"choose an address in one of these subnets: {listed}"
             if listed
-            else f"add the gateway's subnet to 'subnets', for example {_around(text)}"
+            else f"add the gateway's subnet to 'subnets', for example {_suggest_subnet(text)}"
         )
         yield Issue(path, f"gateway address {text} is not in any subnet of this network", remedy)
         return
@@ -81,7 +83,7 @@ def _in_subnet(network: Network, text: str, path: Path, seen: dict[AnyNetwork, s
         )
 
 
-def _around(text: str) -> str:
+def _suggest_subnet(text: str) -> str:
     length = 24 if "." in text else 64
     return str(ip_interface(f"{text}/{length}").network)
 
@@ -113,11 +115,11 @@ def routers(subject: Subject) -> Iterator[Issue]:
                     network_path, message, "use a single router for all networks that must reach each other"
                 )
             router_by_network.setdefault(network, name)
-            yield from _member(subject, router, network, network_path)
-        yield from _connects(subject, router, path)
+            yield from _check_router_network(subject, router, network, network_path)
+        yield from _check_connected_tenants(subject, router, path)
 
 
-def _member(subject: Subject, router: Router, name: str, path: Path) -> Iterator[Issue]:
+def _check_router_network(subject: Subject, router: Router, name: str, path: Path) -> Iterator[Issue]:
     network = subject.network(name)
     if network is None:
         return
@@ -144,7 +146,7 @@ def _quoted(address: str) -> str:
     return f'"{address}"' if ":" in address else address
 
 
-def _connects(subject: Subject, router: Router, path: Path) -> Iterator[Issue]:
+def _check_connected_tenants(subject: Subject, router: Router, path: Path) -> Iterator[Issue]:
     networks = (subject.network(name) for name in router.networks)
     tenants = {network.tenant for network in networks if network is not None}
     for number, tenant in enumerate(router.connects):
@@ -168,7 +170,7 @@ def _connects(subject: Subject, router: Router, path: Path) -> Iterator[Issue]:
             )
 
 
-def apart(subject: Subject) -> Iterator[Issue]:
+def check_subnet_overlaps(subject: Subject) -> Iterator[Issue]:
     """Check that the subnets of different tenants do not overlap within one router.
 
     A separate check already refuses overlapping subnets within one tenant.
@@ -221,8 +223,8 @@ def routes(subject: Subject) -> Iterator[Issue]:
                 )
             seen.add(route.to)
             if subnets is not None:
-                yield from _hidden(subnets, route, path)
-                yield from _next_hop(subject, router, subnets, route, path)
+                yield from _check_shadowed_subnets(subnets, route, path)
+                yield from _check_next_hop(subject, router, subnets, route, path)
             if route.mac is not None and macs.setdefault(route.via, route.mac) != route.mac:
                 message = f"another route already sets MAC address {macs[route.via]} for next hop {route.via}"
                 yield Issue(
@@ -230,7 +232,7 @@ def routes(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def _hidden(subnets: RoutedSubnets, route: RouterRoute, path: Path) -> Iterator[Issue]:
+def _check_shadowed_subnets(subnets: RoutedSubnets, route: RouterRoute, path: Path) -> Iterator[Issue]:
     to = ip_network(route.to)
     for name, subnet in subnets.around(to):
         message = f"the route to {to} would make addresses in subnet {subnet} of network '{name}' unreachable"
@@ -241,11 +243,11 @@ def _hidden(subnets: RoutedSubnets, route: RouterRoute, path: Path) -> Iterator[
         )
 
 
-def _inside(inner: AnyNetwork, outer: AnyNetwork) -> bool:
+def _is_subnet_of(inner: AnyNetwork, outer: AnyNetwork) -> bool:
     return inner.prefixlen >= outer.prefixlen and inner.network_address in outer
 
 
-def _next_hop(
+def _check_next_hop(
     subject: Subject, router: Router, subnets: RoutedSubnets, route: RouterRoute, path: Path
 ) -> Iterator[Issue]:
     """Check that a route's next hop is in a network of the router, and that its location is known."""
@@ -278,10 +280,12 @@ def _next_hop(
             "set 'via' to the address of the next router",
         )
     else:
-        yield from _located(subject, route, network, path)
+        yield from _check_next_hop_location(subject, route, network, path)
 
 
-def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> Iterator[Issue]:
+def _check_next_hop_location(
+    subject: Subject, route: RouterRoute, network: str, path: Path
+) -> Iterator[Issue]:
     owner = subject.addresses.get((network, ip_address(route.via)))
     if owner is not None and route.mac is not None:
         yield Issue(
@@ -292,7 +296,7 @@ def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> 
     floating = subject.allowed.get((network, ip_address(route.via)), ())
     if owner is not None or (floating and route.mac is None):
         for end in dict.fromkeys([*([owner] if owner is not None else []), *floating]):
-            yield from _forwards(subject, route, end, path)
+            yield from _check_next_hop_port_security(subject, route, end, path)
         return
     uplinks, lans = subject.uplinks.get(network, ()), subject.wires.lans.get(network, {})
     if len({lans.get(uplink, uplink) for uplink in uplinks}) != 1:
@@ -307,14 +311,16 @@ def _located(subject: Subject, route: RouterRoute, network: str, path: Path) -> 
                 f"cannot locate next hop {route.via}: no endpoint declares this address, and network "
                 f"'{network}' has no uplink"
             )
-        yield Issue((*path, "via"), message, HOLDS)
+        yield Issue((*path, "via"), message, NEXT_HOP_REMEDY)
     mac_owner = subject.macs.get((network, route.mac or ""))
     if mac_owner is not None:
         message = f"MAC address {route.mac} belongs to endpoint '{mac_owner}', not to next hop {route.via}"
         yield Issue((*path, "mac"), message, "correct the route's 'mac' or 'via'")
 
 
-def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Iterator[Issue]:
+def _check_next_hop_port_security(
+    subject: Subject, route: RouterRoute, end: str, path: Path
+) -> Iterator[Issue]:
     """Warn if port security would drop the replies that a next hop forwards.
 
     The source addresses of these replies do not belong to the next hop, so the next hop must list them in
@@ -328,7 +334,7 @@ def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Ite
         return
     to = ip_network(route.to)
     allowed = [ip_network(pair.ip) for pair in interface.allowed if pair.ip is not None]
-    if not any(net.version == to.version and _inside(to, net) for net in allowed):
+    if not any(net.version == to.version and _is_subnet_of(to, net) for net in allowed):
         message = (
             f"port security drops the replies from subnet {to}, because next hop '{end}' is not allowed to "
             "use source addresses in that subnet"
@@ -337,7 +343,7 @@ def _forwards(subject: Subject, route: RouterRoute, end: str, path: Path) -> Ite
         yield Issue((*path, "via"), message, remedy, "warning")
 
 
-def whole(subject: Subject) -> Iterator[Issue]:
+def check_router_connectivity(subject: Subject) -> Iterator[Issue]:
     """Check that each network of a router is reachable from every bridge where packets enter the router."""
     for name, router in subject.topology.routers.items():
         entries = subject.wires.entries[name]
@@ -348,10 +354,12 @@ def whole(subject: Subject) -> Iterator[Issue]:
         for number, network in enumerate(router.networks):
             if network in subject.topology.networks:
                 path: Path = ("routers", name, "networks", number)
-                yield from _carried(subject, network, sorted(bridges.values()), path)
+                yield from _check_network_paths(subject, network, sorted(bridges.values()), path)
 
 
-def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path) -> Iterator[Issue]:
+def _check_network_paths(
+    subject: Subject, network: str, entries: Sequence[str], path: Path
+) -> Iterator[Issue]:
     topology, part = subject.topology, subject.partitions.part_of(network)
     isolated = next((bridge for bridge in entries if part(bridge) != part(entries[0])), None)
     if isolated is not None and subject.wires.attached.get(network):
@@ -369,4 +377,4 @@ def _carried(subject: Subject, network: str, entries: Sequence[str], path: Path)
         yield Issue(path, message, remedy)
 
 
-HOOKS = CheckHooks(layout=(gateways, routers, apart, routes, whole))
+HOOKS = CheckHooks(layout=(check_gateways, routers, check_subnet_overlaps, routes, check_router_connectivity))

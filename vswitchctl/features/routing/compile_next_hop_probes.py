@@ -12,13 +12,13 @@ from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.features.routing.compile_routers import (
     OutsideHop,
     RouterPlan,
-    connected,
     declared_macs,
     gateway_of,
+    next_hop_network,
 )
 from vswitchctl.model.switch import FloatingSource, NextHop, NextHopProbe
 from vswitchctl.model.topology import LinuxBridge
-from vswitchctl.topology.queries.acl_verdicts import BITS
+from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
 
 
 class NextHopProbes:
@@ -37,7 +37,7 @@ class NextHopProbes:
         self._next_hops: dict[str | None, list[tuple[str, str]]] = defaultdict(list)
         for name, router in plan.topology.routers.items():
             for via, route in {route.via: route for route in router.routes}.items():
-                self._next_hops[connected(plan.topology, router, route)].append((name, via))
+                self._next_hops[next_hop_network(plan.topology, router, route)].append((name, via))
 
     def of_bridge(self, bridge: str) -> tuple[NextHopProbe, ...]:
         return tuple(self._probes.get(bridge, ()))
@@ -128,6 +128,6 @@ class NextHopProbes:
             for source in router.sources:
                 if (source.tag, source.version) == (probe.tag, probe.version):
                     first, length = source.prefix
-                    host_bits = BITS[source.version] - length
+                    host_bits = ADDRESS_BITS[source.version] - length
                     if first >> host_bits == probe.address >> host_bits and probe.mac in (0, source.mac):
                         yield source

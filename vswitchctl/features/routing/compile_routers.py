@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
-from vswitchctl.features.routing.compile_virtual_ips import FloatingAddresses
+from vswitchctl.features.routing.compile_virtual_ips import RouterVirtualIps
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
-from vswitchctl.topology.graph.mtu import narrow_networks
-from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.graph.mtu import find_routed_mtu_limits
+from vswitchctl.topology.graph.paths import LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.routing import (
     AnyAddress,
@@ -27,9 +27,9 @@ from vswitchctl.topology.queries.routing import (
     routed_subnets,
     uplinks_of,
 )
-from vswitchctl.topology.queries.virtual_ips import allowed_addresses, floating_ranges
+from vswitchctl.topology.queries.virtual_ips import allowed_addresses, find_virtual_ip_ranges
 
-Entries = frozenset[str]
+EntryBridges = frozenset[str]
 """Bridges where packets enter the networks of a router."""
 
 
@@ -46,33 +46,33 @@ class RouterPlan:
             for network, paths in plan.paths.items()
         }
         self.by_bridge: dict[str, tuple[SwitchRouter, ...]] = {}
-        mtus_on_host = narrow_networks(plan.topology)
+        mtus_on_host = find_routed_mtu_limits(plan.topology)
         for bridge in plan.bridges:
             mtus = {
                 plan.tags[network]: mtu
                 for network, mtu in mtus_on_host(plan.places.get(bridge, HOME)).items()
             }
             self.by_bridge[bridge] = tuple(
-                narrowed(router, mtus) for entries, router in self.routers if bridge in entries
+                with_mtus(router, mtus) for entries, router in self.routers if bridge in entries
             )
 
 
 def switch_routers(
-    topology: Topology, tags: Mapping[str, int], links: Wires
-) -> tuple[tuple[Entries, SwitchRouter], ...]:
+    topology: Topology, tags: Mapping[str, int], links: LinkIndex
+) -> tuple[tuple[EntryBridges, SwitchRouter], ...]:
     """Return each compiled router together with the bridges that need the router."""
     routers = all_routers(topology)
-    floating = floating_ranges(topology) if routers else {}
+    floating = find_virtual_ip_ranges(topology) if routers else {}
     return tuple(
         (
             links.entry_bridges(networks_of(routers[name])),
-            _router(topology, tags, name, number, floating, routers[name]),
+            _compile_router(topology, tags, name, number, floating, routers[name]),
         )
         for name, number in router_numbers(topology).items()
     )
 
 
-def narrowed(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
+def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
     """Return a copy of the router that enforces the given MTUs on its networks and routes.
 
     `mtus` maps a network's tag to its MTU. Only the networks that could receive oversized packets are listed.
@@ -106,13 +106,13 @@ def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
         (name, route)
         for name, router in routers.items()
         for route in router.routes
-        if connected(topology, router, route) == network
+        if next_hop_network(topology, router, route) == network
     ]
     if not routes:
         return
     macs = {via: mac for router in routers.values() for via, mac in declared_macs(router).items()}
-    endpoint_ips = _declared(topology, network) | (
-        _allowed(topology, network) - {ip_address(via) for via in macs}
+    endpoint_ips = _declared_addresses(topology, network) | (
+        _allowed_host_addresses(topology, network) - {ip_address(via) for via in macs}
     )
     for name, route in routes:
         via = ip_address(route.via)
@@ -132,7 +132,7 @@ def declared_macs(router: Router) -> dict[str, str]:
     return {route.via: route.mac for route in router.routes if route.mac is not None}
 
 
-def _declared(topology: Topology, network: str) -> frozenset[AnyAddress]:
+def _declared_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
     return frozenset(
         ip_interface(text).ip
         for interface in topology.endpoints().values()
@@ -141,7 +141,7 @@ def _declared(topology: Topology, network: str) -> frozenset[AnyAddress]:
     )
 
 
-def _allowed(topology: Topology, network: str) -> frozenset[AnyAddress]:
+def _allowed_host_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
     """Return the single addresses that the network's interfaces and port groups list under `allowed`."""
     return frozenset(
         allowed.network_address
@@ -156,13 +156,13 @@ def gateway_of(topology: Topology, network: str, via: AnyAddress) -> AnyAddress:
     return next(gateway for subnet, gateway in subnets.items() if via in subnet)
 
 
-def connected(topology: Topology, router: Router, route: RouterRoute) -> str | None:
+def next_hop_network(topology: Topology, router: Router, route: RouterRoute) -> str | None:
     """Return the network that contains the route's next hop, or None."""
     networks = (name for name in networks_of(router) if is_routed(topology.networks[name], route.via))
     return next(networks, None)
 
 
-def _router(
+def _compile_router(
     topology: Topology,
     tags: Mapping[str, int],
     name: str,
@@ -173,9 +173,9 @@ def _router(
     outer = router.networks[0] if name not in topology.routers else None
     owner = Owner(topology.name, f"routers/{name}" if outer is None else f"networks/{outer}")
     networks = tuple(
-        sorted((_network(topology, network, tags[network]) for network in router.networks), key=_tag)
+        sorted((_compile_network(topology, network, tags[network]) for network in router.networks), key=_tag)
     )
-    floating = FloatingAddresses(topology, router, tags, ranges)
+    floating = RouterVirtualIps(topology, router, tags, ranges)
     neighbours = _neighbours(topology, router, tags, owner)
     macs = {(entry.tag, entry.version, entry.address): entry.mac for entry in neighbours}
     hops_with_mac = {(via.version, int(via)) for via in map(ip_address, declared_macs(router))}
@@ -189,7 +189,7 @@ def _router(
         number,
         owner,
         networks,
-        (*_routes(topology, router, tags, macs), *_connected_routes(topology, name, router, tags)),
+        (*_compile_routes(topology, router, tags, macs), *_connected_routes(topology, name, router, tags)),
         tuple(
             entry
             for entry in sorted(neighbours, key=lambda entry: (entry.tag, entry.version, entry.address))
@@ -204,7 +204,7 @@ def _tag(network: RoutedNetwork) -> int:
     return network.tag
 
 
-def _network(topology: Topology, name: str, tag: int) -> RoutedNetwork:
+def _compile_network(topology: Topology, name: str, tag: int) -> RoutedNetwork:
     subnets = routed_subnets(topology.networks[name])
     return RoutedNetwork(
         tag,
@@ -228,7 +228,7 @@ def _neighbours(topology: Topology, router: Router, tags: Mapping[str, int], own
             ]
     seen_addresses, macs = {(entry.tag, entry.address) for entry in neighbours}, declared_macs(router)
     for route in router.routes:
-        network, via = connected(topology, router, route), ip_address(route.via)
+        network, via = next_hop_network(topology, router, route), ip_address(route.via)
         if network in router.networks and (tags[network], int(via)) not in seen_addresses:
             seen_addresses.add((tags[network], int(via)))
             mac = mac_number(macs.get(route.via) or topology.next_hop_mac(network, route.via))
@@ -253,7 +253,7 @@ def _connected_routes(
         yield SwitchRoute(CONNECTED_ROUTE, 4, prefix, tag, gateway, mac)
 
 
-def _routes(
+def _compile_routes(
     topology: Topology, router: Router, tags: Mapping[str, int], macs: Mapping[tuple[int, int, int], int]
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
@@ -262,7 +262,7 @@ def _routes(
     is a virtual IP.
     """
     for number, route in enumerate(router.routes, 1):
-        network = connected(topology, router, route)
+        network = next_hop_network(topology, router, route)
         via, to = ip_address(route.via), ip_network(route.to)
         mac = None if network is None else macs.get((tags[network], via.version, int(via)))
         if network is not None and mac is not None:

@@ -10,12 +10,12 @@ from vswitchctl.compiler.endpoints import Range, address_range, host_range, mac_
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import FloatingRange, FloatingSource, Prefix
 from vswitchctl.model.topology import Interface, Router, Topology
-from vswitchctl.topology.queries.acl_verdicts import BITS
+from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets
-from vswitchctl.topology.queries.virtual_ips import inside_subnets
+from vswitchctl.topology.queries.virtual_ips import intersect_with_subnets
 
 
-class FloatingAddresses:
+class RouterVirtualIps:
     """The virtual IPs of one router. `found` maps each network to its ranges of virtual IPs."""
 
     def __init__(
@@ -29,24 +29,26 @@ class FloatingAddresses:
         sources = dict[tuple[int, int, Prefix, int], FloatingSource]()
         for network in router.networks:
             if network in found:
-                for ip_range in _ranges(topology, network, tags[network], found[network]):
+                for ip_range in _virtual_ip_ranges(topology, network, tags[network], found[network]):
                     ranges.setdefault((ip_range.tag, ip_range.version, ip_range.prefix), ip_range)
-                for source in _sources(topology, network, tags[network]):
+                for source in _virtual_ip_sources(topology, network, tags[network]):
                     sources.setdefault((source.tag, source.version, source.prefix, source.mac), source)
         self.ranges = tuple(ranges[key] for key in sorted(ranges))
         self.sources = tuple(sources[key] for key in sorted(sources))
-        single = [ip_range for ip_range in self.ranges if ip_range.prefix[1] == BITS[ip_range.version]]
+        single = [
+            ip_range for ip_range in self.ranges if ip_range.prefix[1] == ADDRESS_BITS[ip_range.version]
+        ]
         self.single = frozenset((ip_range.tag, ip_range.version, ip_range.prefix[0]) for ip_range in single)
         """The (network tag, IP version, address) of each virtual IP that is a single address."""
 
 
-def _members(topology: Topology, network: str) -> list[tuple[str, Interface]]:
+def _network_interfaces(topology: Topology, network: str) -> list[tuple[str, Interface]]:
     return [
         (end, interface) for end, interface in topology.endpoints().items() if interface.network == network
     ]
 
 
-def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
+def _shared_addresses(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
     """Yield (interface, address) for each declared IP address that another interface may also use."""
     # Group the endpoints by address range, because all NICs of a port group have the same ranges.
     users = defaultdict[Range, set[str]](set)
@@ -61,11 +63,11 @@ def _shared(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
                 yield end, text.partition("/")[0]
 
 
-def _ranges(
+def _virtual_ip_ranges(
     topology: Topology, network: str, tag: int, ranges: tuple[AnyNetwork, ...]
 ) -> Iterator[FloatingRange]:
-    subnets, members = routed_subnets(topology.networks[network]), _members(topology, network)
-    for end, text in _shared(members):
+    subnets, members = routed_subnets(topology.networks[network]), _network_interfaces(topology, network)
+    for end, text in _shared_addresses(members):
         address, owner = ip_address(text), Owner(topology.name, f"interfaces/{end}")
         gateway = next((gateway for subnet, gateway in subnets.items() if address in subnet), None)
         if gateway is not None:
@@ -83,15 +85,15 @@ def _ranges(
         yield FloatingRange(tag, ip_range.version, prefix, int(gateway), None, owner)
 
 
-def _sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
+def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
     """Yield the pairs of a MAC address and a virtual IP range that each interface may send from.
 
     An interface's own IP address is included only if another interface may also use that address.
     """
-    subnets, members = routed_subnets(topology.networks[network]), _members(topology, network)
+    subnets, members = routed_subnets(topology.networks[network]), _network_interfaces(topology, network)
     gateway = mac_number(topology.gateway_mac(network))
     shared_ips: dict[str, list[str]] = {end: [] for end, _ in members}
-    for end, text in _shared(members):
+    for end, text in _shared_addresses(members):
         shared_ips[end].append(text)
     for end, interface in members:
         mac, owner = topology.endpoint_mac(end), Owner(topology.name, f"interfaces/{end}")
@@ -99,6 +101,6 @@ def _sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSou
         for pair in interface.allowed:
             pairs += [(pair.mac or mac, text) for text in ([pair.ip] if pair.ip else shared_ips[end])]
         for sender, text in pairs:
-            for ip_range in inside_subnets(ip_network(text), subnets):
+            for ip_range in intersect_with_subnets(ip_network(text), subnets):
                 prefix = int(ip_range.network_address), ip_range.prefixlen
                 yield FloatingSource(tag, ip_range.version, prefix, mac_number(sender), gateway, owner)

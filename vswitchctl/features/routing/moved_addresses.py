@@ -11,7 +11,7 @@ from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
-from vswitchctl.topology.queries.nat import outer_ranges, sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_ranges
 from vswitchctl.topology.queries.routing import routed_subnets
 
 
@@ -44,7 +44,7 @@ class Holder(NamedTuple):
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
     """Yield the gateway and NAT addresses of all outside networks, each with a label for its purpose."""
-    for network, names in sharing_routers(topology).items():
+    for network, names in group_routers_by_outside_network(topology).items():
         for gateway in routed_subnets(topology.networks[network]).values():
             yield Address(network, gateway.version, int(gateway)), "gateway"
         for name in names:
@@ -78,7 +78,9 @@ def holders(topology: Topology) -> dict[Address, Holder]:
     return owners
 
 
-def moved(before: Mapping[Address, Holder], now: Mapping[Address, Holder]) -> Iterator[Address]:
+def find_moved_addresses(
+    before: Mapping[Address, Holder], now: Mapping[Address, Holder]
+) -> Iterator[Address]:
     """Yield the IP addresses whose MAC address or bridge has changed.
 
     Neighbours or external switches have stale entries for these addresses.
@@ -89,7 +91,7 @@ def moved(before: Mapping[Address, Holder], now: Mapping[Address, Holder]) -> It
             yield address
 
 
-class Audience:
+class AnnouncementPorts:
     """Selects the ports of this host's bridges on which an IP address is announced.
 
     Links between Open vSwitch bridges are skipped, because each daemon announces the address on its own

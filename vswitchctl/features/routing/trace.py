@@ -30,8 +30,8 @@ from vswitchctl.pipeline.tables import (
 )
 from vswitchctl.topology.queries.routing import router_of
 
-ROUTES = frozenset({ROUTE.id, MTU.id})
-_MEASURE = re.compile(r"check_pkt_larger\((\d+)\)")
+ROUTE_TABLE_IDS = frozenset({ROUTE.id, MTU.id})
+_LENGTH_CHECK_PATTERN = re.compile(r"check_pkt_larger\((\d+)\)")
 
 
 def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
@@ -52,7 +52,7 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     router = (f"router {name}" if is_router else f"the gateway of network {name}") + context.line(owner)
     if context.dropping_step in steps:
         number = context.dropping_step
-        return context.stage_at("router", number, _refusal(context, number, router), owner)
+        return context.stage_at("router", number, _explain_router_drop(context, number, router), owner)
     if leads_to(walk.steps[first], ACL_SET_TO, CT_TO):
         return context.stage_at("router", first, f"{router} replies to the echo request", owner)
     last = [number for number in steps if walk.steps[number].table in (ROUTE.id, MTU.id)][-1]
@@ -70,7 +70,7 @@ def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     return context.stage_at("router", last, text + context.line(cause), cause)
 
 
-def _refusal(context: Context, number: int, router: str) -> str:
+def _explain_router_drop(context: Context, number: int, router: str) -> str:
     """Explain why a router drops the packet at the trace step `number`."""
     step, address = context.walk.steps[number], _destination_at(context, number)
     if step.table in (NEIGHBOUR.id, FLOATING.id):
@@ -121,7 +121,7 @@ def _explain_unresolved(drop: Drop) -> Decision:
     owners = [
         origins.owner(walk.steps[number])
         for number in walk.way_to(last)
-        if walk.steps[number].table in ROUTES
+        if walk.steps[number].table in ROUTE_TABLE_IDS
     ]
     route = next((owner_of_step for owner_of_step in owners if owner_of_step and owner_of_step[1]), None)
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
@@ -139,7 +139,7 @@ def _explain_too_large(drop: Drop) -> Decision:
     """
     origins, walk, last, source = drop.origins, drop.walk, drop.last, drop.source
     route = walk.steps[walk.before[last]]
-    longest = _MEASURE.search(" ".join(route.actions))
+    longest = _LENGTH_CHECK_PATTERN.search(" ".join(route.actions))
     cause = origins.owner(route)
     entity = origins.rule_words(*cause) if cause else "the next network"
     problem = (

@@ -39,7 +39,7 @@ def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
 
     `here` is the part of the topology that runs on `host`.
     """
-    places, peer_ends = placement(topology), _far_ends(topology)
+    places, peer_ends = placement(topology), _group_tunnel_ends(topology)
     addresses = tunnel_addresses(topology)
     for end in tunnel_ends(topology):
         if end.bridge not in here.nodes:
@@ -52,7 +52,7 @@ def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
             yield Tunnel(end.bridge, remote_end.bridge, end.kind, spec, owner)
 
 
-def _far_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
+def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
     """Group the tunnel endpoints by their overlay, or by the index of their point-to-point link."""
     groups: defaultdict[str | int, list[TunnelEnd]] = defaultdict(list)
     for end in tunnel_ends(topology):
@@ -79,13 +79,17 @@ def tunnel_ends_of(
         host.underlay or "",
         host.address or "",
         host.mtu,
-        routes=tuple(_way(host, remote) for remote in sorted({tunnel.spec.remote for tunnel in userspace})),
+        routes=tuple(
+            _route_to(host, remote) for remote in sorted({tunnel.spec.remote for tunnel in userspace})
+        ),
         udp_ports=tuple(sorted({tunnel.spec.port for tunnel in userspace})),
-        kernel_routes=tuple(route for remote in sorted(kernel_remotes) if (route := _way(host, remote)).via),
+        kernel_routes=tuple(
+            route for remote in sorted(kernel_remotes) if (route := _route_to(host, remote)).via
+        ),
     )
 
 
-def _way(host: Host, remote: str) -> RouteSpec:
+def _route_to(host: Host, remote: str) -> RouteSpec:
     """Return a host route to a remote tunnel endpoint, based on the most specific declared route.
 
     An endpoint in the host's own subnet needs no next hop.

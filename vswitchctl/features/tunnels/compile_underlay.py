@@ -52,10 +52,14 @@ def _underlay_facts(
     names = {end.device for end in ends if end.device}
     numbers = {name: ofports.get(PortKey(underlay_bridge(name), name)) for name in names}
     return _UnderlayFacts(
-        [end for end in ends if _place(end, devices) in ("", end.device)],
+        [end for end in ends if _find_address_device(end, devices) in ("", end.device)],
         numbers,
         {name: devices.get(name) for name in names},
-        {end.owner: reason for end in ends if (reason := _lacking(end, numbers.get(end.device), devices))},
+        {
+            end.owner: reason
+            for end in ends
+            if (reason := _pending_reason(end, numbers.get(end.device), devices))
+        },
     )
 
 
@@ -69,7 +73,7 @@ def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
     by_device = attrgetter("device")
     for device, sharing in groupby(sorted(facts.ends, key=by_device), key=by_device):
         if device:
-            _add(desired, device, list(sharing), facts.devices[device])
+            _add_underlay_device(desired, device, list(sharing), facts.devices[device])
             number = facts.ofports[device]
             if number is not None and underlay_bridge(device) in desired.ovs.bridges:
                 _add_flows(apps, desired, underlay_bridge(device), number, facts.ends)
@@ -86,7 +90,9 @@ def _add_flows(
     desired.flows[bridge] = FlowCompiler(apps).compile(switch)
 
 
-def _add(desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], found: Device | None) -> None:
+def _add_underlay_device(
+    desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], found: Device | None
+) -> None:
     """Add the bridge, addresses and routes of an underlay device to the desired state.
 
     The bridge gets the device's MAC address, because the kernel replies with that address when other hosts
@@ -100,44 +106,46 @@ def _add(desired: DesiredState, device: str, sharing: Sequence[TunnelEnds], foun
         desired.ovs.bridges[bridge] = OvsBridgeSpec(owner, "netdev", hwaddr=mac)
         desired.ovs.ports[PortKey(bridge, device)] = OvsPortSpec(owner)
     on_bridge = frozenset(end.address for end in userspace_ends)
-    assigned = frozenset(end.address for end in sharing if found is None or not _had(found, end.address))
+    assigned = frozenset(
+        end.address for end in sharing if found is None or not _has_preexisting_address(found, end.address)
+    )
     if on_bridge or assigned:
         desired.netlink.underlays[bridge] = UnderlaySpec(
             owner,
             device,
             on_bridge,
             on_bridge | assigned,
-            _ways(end.routes for end in sharing),
-            kernel_routes=_ways(end.kernel_routes for end in sharing if end.address in assigned),
+            _merge_routes(end.routes for end in sharing),
+            kernel_routes=_merge_routes(end.kernel_routes for end in sharing if end.address in assigned),
         )
 
 
-def _ways(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
+def _merge_routes(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
     """Return one route to each remote tunnel endpoint. If topologies disagree, the first topology wins."""
     return frozenset({route.to: route for group in reversed(list(routes)) for route in group}.values())
 
 
-def _had(device: Device, address: str) -> bool:
+def _has_preexisting_address(device: Device, address: str) -> bool:
     """Return whether a device has the IP address from a source other than vswitchctl."""
-    return _has(device._replace(addresses=device.addresses - device.given), address)
+    return _has_address(device._replace(addresses=device.addresses - device.given), address)
 
 
-def _place(one: TunnelEnds, devices: Mapping[str, Device]) -> str:
+def _find_address_device(one: TunnelEnds, devices: Mapping[str, Device]) -> str:
     """Return the name of the device that has the tunnel address, or '' if no device has the address.
 
     The underlay device that the topology declares is preferred.
     """
-    names = [name for name, device in devices.items() if not device.tap and _has(device, one.address)]
+    names = [name for name, device in devices.items() if not device.tap and _has_address(device, one.address)]
     return one.device if one.device in names else next(iter(names), "")
 
 
-def _has(device: Device, address: str) -> bool:
+def _has_address(device: Device, address: str) -> bool:
     return any(assigned.partition("/")[0] == address.partition("/")[0] for assigned in device.addresses)
 
 
-def _lacking(one: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
+def _pending_reason(one: TunnelEnds, number: int | None, devices: Mapping[str, Device]) -> str:
     """Return the reason why a topology's tunnels cannot work yet, or '' if nothing is missing."""
-    place, device = _place(one, devices), devices.get(one.device)
+    place, device = _find_address_device(one, devices), devices.get(one.device)
     is_elsewhere = place not in ("", one.device)
     if is_elsewhere and needs_bridge(one):
         problem = (

@@ -10,7 +10,7 @@ from ipaddress import ip_interface
 from typing import NamedTuple
 
 from vswitchctl.model.document.device_names import underlay_bridge
-from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Host
@@ -98,7 +98,7 @@ def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosi
 
 
 def diagnose_dead_tunnel(
-    own: str, peer: str, address: str, udp_port: int, device: str, echo: Echo | None
+    own: str, peer: str, address: str, udp_port: int, device: str, echo: PingResult | None
 ) -> Diagnosis:
     """Return the likely cause of a tunnel that BFD reports as down.
 
@@ -128,7 +128,7 @@ def diagnose_dead_tunnel(
     )
 
 
-def diagnose_mtu(own: str, peer: str, mtu: int, echo: Echo | None) -> Diagnosis | None:
+def diagnose_mtu(own: str, peer: str, mtu: int, echo: PingResult | None) -> Diagnosis | None:
     """Return the fault of a path that passes small pings but not full-sized pings, or None."""
     if echo is None or echo.whole or not echo.answers:
         return None

@@ -23,16 +23,16 @@ from vswitchctl.plurals import counted
 MTU_CHECK: Final = "MTU between hosts"
 
 
-def sizes(intent: Intent, host: str) -> Mapping[str, int]:
+def peer_ping_sizes(intent: Intent, host: str) -> Mapping[str, int]:
     """Map the address of each tunnel peer to the largest packet size, in bytes, that must reach the peer."""
     mtus: dict[str, int] = {}
     for stored in intent.values():
-        for _, address, mtu in _ways(stored.topology, host):
+        for _, address, mtu in _tunnel_peers(stored.topology, host):
             mtus[address] = max(mtu, mtus.get(address, 0))
     return mtus
 
 
-def _ways(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
+def _tunnel_peers(topology: Topology, host: str) -> Iterator[tuple[str, str, int]]:
     """Yield (name, tunnel address, declared path MTU) for each tunnel peer of a host."""
     hosts, addresses = placement(topology), tunnel_addresses(topology)
     ends = {hosts.get(end.bridge, "") for end in tunnel_ends(topology)} & topology.hosts.keys()
@@ -49,7 +49,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
     """
     full_sized = 0
     for stored in facts.intent.values():
-        paths = tuple(_ways(stored.topology, facts.host))
+        paths = tuple(_tunnel_peers(stored.topology, facts.host))
         if not paths:
             continue
         own_fault = diagnose_own_end(facts.host, stored.topology.hosts[facts.host], facts.devices)
@@ -101,4 +101,6 @@ def _error(stored: Stored, host: str, check: str, fault: Diagnosis) -> FindingVi
     )
 
 
-HOOKS = DoctorHooks(checks=(HostCheck(findings, order=110, is_covered_by_health=True),), ping_sizes=sizes)
+HOOKS = DoctorHooks(
+    checks=(HostCheck(findings, order=110, is_covered_by_health=True),), ping_sizes=peer_ping_sizes
+)

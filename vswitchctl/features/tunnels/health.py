@@ -13,7 +13,7 @@ from typing import Final
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
 from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts, describe_place, read_switch
-from vswitchctl.drivers.echo import echoes
+from vswitchctl.drivers.echo import ping_addresses
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.features.tunnels.diagnosis import (
     Diagnosis,
@@ -24,14 +24,14 @@ from vswitchctl.features.tunnels.diagnosis import (
     diagnose_undeclared_underlay,
 )
 from vswitchctl.model.document.placement import is_switch
-from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.graph.mtu import OVERHEAD
+from vswitchctl.topology.graph.mtu import TUNNEL_OVERHEAD
 
 MTU_CAUSE: Final = "underlay-mtu"
 """All underlay MTU faults share this cause, because one misconfigured device affects many host pairs."""
@@ -96,7 +96,7 @@ class TunnelObserver:
         for group in groups:
             if group.place == snapshot.host and group.mtu:
                 sizes[group.address] = max(group.mtu, sizes.get(group.address, 0))
-        replies = echoes(sizes) if sizes else {}
+        replies = ping_addresses(sizes) if sizes else {}
         self._read_bfd(groups)
         while _may_come_up(groups, replies) and time.monotonic() < began + LATE_PEER_TIMEOUT:
             time.sleep(LATE_PEER_INTERVAL)
@@ -147,7 +147,7 @@ class TunnelObserver:
                 group.own_fault = diagnose_undeclared_underlay(snapshot.host, host, group.device)
 
 
-def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]) -> bool:
+def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]) -> bool:
     """Return whether a failed tunnel may still be starting.
 
     Such a tunnel has never been up, but its peer replies to pings.
@@ -166,7 +166,7 @@ def underlay_cause(place: str) -> str:
 
 
 def judge_tunnels(
-    host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, Echo]
+    host: str, groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]
 ) -> Iterator[HealthView]:
     """Yield the health of each group of tunnels. `replies` maps peer addresses to ping results."""
     by_place = defaultdict[str, list[TunnelGroup]](list)
@@ -179,7 +179,7 @@ def judge_tunnels(
             yield _judge(host, group, replies.get(group.address) if place == host else None, is_cut_off)
 
 
-def _judge(host: str, group: TunnelGroup, echo: Echo | None, is_cut_off: bool) -> HealthView:
+def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: bool) -> HealthView:
     own, peer = describe_place(group.place), describe_place(group.peer)
     view = partial(
         HealthView,
@@ -222,7 +222,7 @@ def _judge(host: str, group: TunnelGroup, echo: Echo | None, is_cut_off: bool) -
             blocks=_blocks(group.failed),
         )
     if echo is not None and echo.largest < group.mtu and (fault := diagnose_mtu(own, peer, group.mtu, echo)):
-        inner_size = max(1, echo.largest - OVERHEAD[ip_address(group.address).version])
+        inner_size = max(1, echo.largest - TUNNEL_OVERHEAD[ip_address(group.address).version])
         blocks = _blocks(group.ports, inner_size)
         return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:

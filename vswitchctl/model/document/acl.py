@@ -49,7 +49,7 @@ PORT_MEANT = (
 )
 
 
-def _port(value: Any) -> int | str:
+def _parse_port(value: Any) -> int | str:
     text = str(whole(value)).strip()
     match = re.fullmatch(r"(\d{1,5})(?:-(\d{1,5}))?", text)
     if match is None or isinstance(value, bool):
@@ -60,7 +60,7 @@ def _port(value: Any) -> int | str:
     return first if first == last else f"{first}-{last}"
 
 
-def _protocol(value: Any) -> int | str:
+def _parse_protocol(value: Any) -> int | str:
     protocol: int | str = whole(value)
     if isinstance(protocol, str):
         protocol = protocol.strip().lower()
@@ -68,10 +68,10 @@ def _protocol(value: Any) -> int | str:
         protocol = NUMBERED.get(protocol, protocol)
     if protocol in PROTOCOLS or (type(protocol) is int and protocol in range(256)):
         return protocol
-    raise ValueError(f"not a protocol; write {_or(PROTOCOLS)}, or a number from 0 to 255")
+    raise ValueError(f"not a protocol; write {_join_with_or(PROTOCOLS)}, or a number from 0 to 255")
 
 
-def _peer(value: Any) -> Any:
+def _expand_peer(value: Any) -> Any:
     """Expand the short form of an ACL peer (an IP address, a subnet or 'any') to a mapping."""
     if isinstance(value, list | tuple):
         raise ValueError(
@@ -100,15 +100,15 @@ def _peer(value: Any) -> Any:
     return {"cidr": value}
 
 
-def _log(value: Any) -> Any:
+def _expand_log(value: Any) -> Any:
     if value in (True, False) and isinstance(value, bool):
         return {} if value else None
     return value
 
 
 Cidr = Annotated[str, BeforeValidator(cidr)]
-Port = Annotated[int | str, BeforeValidator(_port)]
-Protocol = Annotated[int | str, BeforeValidator(_protocol)]
+Port = Annotated[int | str, BeforeValidator(_parse_port)]
+Protocol = Annotated[int | str, BeforeValidator(_parse_protocol)]
 
 
 class Peer(BaseModel):
@@ -168,7 +168,7 @@ class Peer(BaseModel):
         return {name: value for name, value in values_by_key.items() if value is not None}
 
 
-AnyPeer = Annotated[Peer, BeforeValidator(_peer)]
+AnyPeer = Annotated[Peer, BeforeValidator(_expand_peer)]
 
 MAX_LOG_RATE = 1000
 """The maximum log rate of an ACL rule, in lines per second.
@@ -194,7 +194,7 @@ class Log(BaseModel):
     )
 
 
-AnyLog = Annotated[Log | None, BeforeValidator(_log)]
+AnyLog = Annotated[Log | None, BeforeValidator(_expand_log)]
 
 
 class RuleBase(BaseModel):
@@ -275,12 +275,12 @@ class RuleBase(BaseModel):
         if self.ports and self.protocol not in PORT_PROTOCOLS:
             raise ValueError(
                 "the rule has 'ports', but no protocol that uses ports; set 'protocol' to "
-                f"{_or(PORT_PROTOCOLS)}"
+                f"{_join_with_or(PORT_PROTOCOLS)}"
             )
         if self.icmp_type is not None and self.protocol not in ICMP_PROTOCOLS:
             raise ValueError(
                 "the rule has 'icmp_type', but the protocol is not ICMP; set 'protocol' to "
-                f"{_or(ICMP_PROTOCOLS)}"
+                f"{_join_with_or(ICMP_PROTOCOLS)}"
             )
         forbidden_key = "to" if self.direction == "in" else "from"
         if getattr(self, forbidden_key).named:
@@ -298,7 +298,7 @@ class RuleBase(BaseModel):
         return peer
 
 
-def _or(names: tuple[str, ...]) -> str:
+def _join_with_or(names: tuple[str, ...]) -> str:
     return f"{', '.join(names[:-1])} or {names[-1]}"
 
 

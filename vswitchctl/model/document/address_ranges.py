@@ -10,8 +10,8 @@ from typing import Any, Final
 AnyAddress = IPv4Address | IPv6Address
 
 _EXAMPLE: Final = "10.1.0.100-10.1.0.199"
-_KEYS: Final = (("start", "end"), ("first", "last"), ("from", "to"))
-_BETWEEN: Final = re.compile(r"\s*(?:-|\u2013|\u2014|\.\.+|\bto\b)\s*", re.IGNORECASE)
+_BOUND_KEYS: Final = (("start", "end"), ("first", "last"), ("from", "to"))
+_RANGE_SEPARATOR: Final = re.compile(r"\s*(?:-|\u2013|\u2014|\.\.+|\bto\b)\s*", re.IGNORECASE)
 """Matches the separator in an address range: a hyphen, an en or em dash, dots, or the word 'to'."""
 
 
@@ -22,11 +22,11 @@ def address_range(value: Any) -> str:
     """
     if isinstance(value, Mapping):
         ends = {str(key).lower(): str(end) for key, end in value.items()}
-        value = next((f"{ends[a]}-{ends[b]}" for a, b in _KEYS if ends.keys() == {a, b}), None)
+        value = next((f"{ends[a]}-{ends[b]}" for a, b in _BOUND_KEYS if ends.keys() == {a, b}), None)
     if not isinstance(value, str):
         raise ValueError(f"a range of addresses must be a string; write a range such as {_EXAMPLE}")
     try:
-        first, last = _bounds(value.strip())
+        first, last = _parse_bounds(value.strip())
     except ValueError as error:
         raise ValueError(f"not a range of addresses: {error}; write a range such as {_EXAMPLE}") from error
     if first.version != last.version or int(last) < int(first):
@@ -36,20 +36,20 @@ def address_range(value: Any) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
-def _bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
+def _parse_bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
     if "/" in text:
         subnet = ip_network(text)
         return subnet.network_address, subnet.broadcast_address
-    first, *remaining_parts = _BETWEEN.split(text)
+    first, *remaining_parts = _RANGE_SEPARATOR.split(text)
     if len(remaining_parts) > 1:
         raise ValueError(
             f"the range '{text}' has {len(remaining_parts) + 1} parts instead of a first and a last address"
         )
     lower = ip_address(first)
-    return lower, ip_address(_whole(remaining_parts[0], lower)) if remaining_parts else lower
+    return lower, ip_address(_expand_last_address(remaining_parts[0], lower)) if remaining_parts else lower
 
 
-def _whole(last: str, first: AnyAddress) -> str:
+def _expand_last_address(last: str, first: AnyAddress) -> str:
     """Expand the abbreviated last address of a range, such as '199' in '10.1.0.100-199'."""
     separator = "." if first.version == 4 else ":"
     last_parts = last.split(separator)

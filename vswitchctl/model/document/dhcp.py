@@ -28,19 +28,19 @@ OF_ADDRESSES: Final = frozenset((*range(3, 12), 41, 42, 44, 45, 48, 49, 65, *ran
 
 _ADDRESSES: Final = re.compile(r"[0-9]{1,3}(\.[0-9]{1,3}){3}( *, *[0-9]{1,3}(\.[0-9]{1,3}){3})*")
 _LABEL: Final = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
-_PLAIN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
+_PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9 .,:;/@_=+%~?&()\[\]-]*")
 """Matches text that is safe in a dnsmasq configuration file: no quotes, '#' or line breaks."""
 
 
-def _ipv4(value: str) -> str:
+def _require_ipv4(value: str) -> str:
     if ":" in value:
         raise ValueError("this DHCP key accepts only IPv4; write an IPv4 address, e.g. 10.1.0.9")
     return value
 
 
-def _plain(value: str) -> str:
+def _check_plain_text(value: str) -> str:
     text = value.strip()
-    if not _PLAIN.fullmatch(text):
+    if not _PLAIN_TEXT.fullmatch(text):
         raise ValueError(
             "the value must begin with a letter or a digit, and may contain only letters, digits, "
             "spaces and the characters .,:;/@_=+%~?&()[]-"
@@ -48,14 +48,14 @@ def _plain(value: str) -> str:
     return text
 
 
-def _number(value: Any) -> str:
+def _parse_option_number(value: Any) -> str:
     text = str(whole(value))
     if not re.fullmatch("[0-9]{1,3}", text) or not 0 < int(text) < 255:
         raise ValueError("a DHCP option must be given as a number from 1 to 254 (RFC 2132)")
     return str(int(text))
 
 
-def _addressed(options: dict[str, str]) -> dict[str, str]:
+def _check_address_options(options: dict[str, str]) -> dict[str, str]:
     """Reject host names in DHCP options that need IP addresses, because dnsmasq omits such options."""
     for number, value in options.items():
         if int(number) in OF_ADDRESSES and not _ADDRESSES.fullmatch(value):
@@ -65,18 +65,18 @@ def _addressed(options: dict[str, str]) -> dict[str, str]:
     return options
 
 
-def _switched(value: Any) -> Any:
+def _expand_boolean(value: Any) -> Any:
     """Convert `dhcp: true` to the default DHCP settings, and `dhcp: false` to None."""
     return {True: {}, False: None}.get(value, value) if isinstance(value, bool) else value
 
 
 Ip = Annotated[str, AfterValidator(address)]
-Ipv4 = Annotated[Ip, AfterValidator(_ipv4)]
-PlainText = Annotated[str, StringConstraints(max_length=255), AfterValidator(_plain)]
-OptionNumber = Annotated[str, BeforeValidator(_number)]
+Ipv4 = Annotated[Ip, AfterValidator(_require_ipv4)]
+PlainText = Annotated[str, StringConstraints(max_length=255), AfterValidator(_check_plain_text)]
+OptionNumber = Annotated[str, BeforeValidator(_parse_option_number)]
 Options = Annotated[
     dict[OptionNumber, PlainText],
-    AfterValidator(_addressed),
+    AfterValidator(_check_address_options),
     Field(
         max_length=MAX_OPTIONS,
         description=(
@@ -95,7 +95,7 @@ class DhcpRoute(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    to: Annotated[str, AfterValidator(route_target), AfterValidator(_ipv4)] = key(
+    to: Annotated[str, AfterValidator(route_target), AfterValidator(_require_ipv4)] = key(
         schema=patterns.ROUTE_TARGET,
         placeholder="10.2.0.0/24",
         examples=["10.9.0.0/16"],
@@ -195,5 +195,5 @@ class Dhcp(ClientDhcp):
     )
 
 
-DhcpSwitch = Annotated[Dhcp | None, BeforeValidator(_switched)]
+DhcpSwitch = Annotated[Dhcp | None, BeforeValidator(_expand_boolean)]
 """The type of a network's `dhcp` key, which accepts true, false or a mapping of settings."""

@@ -23,18 +23,18 @@ Each address needs one flow, and supports 64,512 connections to the same server.
 _PORTS = re.compile(r"\s*(\d{1,5})\s*(?:-\s*(\d{1,5})\s*)?")
 
 
-def _ipv4(text: str) -> IPv4Address:
+def _parse_ipv4(text: str) -> IPv4Address:
     try:
         return IPv4Address(text.strip())
     except AddressValueError as error:
         raise ValueError(f"not an IPv4 address, e.g. 198.51.100.10: {error}") from error
 
 
-def _outer_address(value: str) -> str:
-    return str(_ipv4(value))
+def _parse_outside_address(value: str) -> str:
+    return str(_parse_ipv4(value))
 
 
-def _pool(value: str) -> str:
+def _parse_pool(value: str) -> str:
     """Normalise the address range of a NAT pool, and check that the range is IPv4 and not too large."""
     text = address_range(value)
     first, last = bounds(text)
@@ -45,7 +45,7 @@ def _pool(value: str) -> str:
     return text
 
 
-def _ports(value: object) -> object:
+def _parse_ports(value: object) -> object:
     """Normalise a port or a port range to a string such as '8080' or '8000-8100'."""
     if isinstance(value, int) and not isinstance(value, bool):
         value = str(value)
@@ -58,9 +58,9 @@ def _ports(value: object) -> object:
     return str(first) if first == last else f"{first}-{last}"
 
 
-OuterAddress = Annotated[str, AfterValidator(_outer_address)]
-Pool = Annotated[str, AfterValidator(_pool)]
-Ports = Annotated[str, BeforeValidator(_ports)]
+OuterAddress = Annotated[str, AfterValidator(_parse_outside_address)]
+Pool = Annotated[str, AfterValidator(_parse_pool)]
+Ports = Annotated[str, BeforeValidator(_parse_ports)]
 
 
 class Forward(BaseModel):

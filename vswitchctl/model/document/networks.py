@@ -36,7 +36,7 @@ MAC_AGEING = 300
 """The default ageing time of learned MAC addresses in seconds, as IEEE 802.1Q 8.8.3 recommends."""
 
 
-def _own_name(value: object) -> object:
+def _expand_libvirt_boolean(value: object) -> object:
     """Convert `libvirt: true` to `OWN_NAME` (use the network's name), and `libvirt: false` to None."""
     return (OWN_NAME if value else None) if isinstance(value, bool) else value
 
@@ -46,7 +46,7 @@ OWN_NAME = "true"
 
 LibvirtName = Annotated[
     Name | None,
-    BeforeValidator(_own_name),
+    BeforeValidator(_expand_libvirt_boolean),
     WithJsonSchema({"anyOf": [{"type": "boolean"}, {"type": "string", "pattern": NAME}, {"type": "null"}]}),
 ]
 

@@ -268,7 +268,7 @@ def _device_or_bond(value: object) -> str:
     return "bond" if isinstance(value, list | tuple) else "device"
 
 
-def _one_alone(value: str | tuple[str, ...]) -> str | tuple[str, ...]:
+def _unwrap_single_device(value: str | tuple[str, ...]) -> str | tuple[str, ...]:
     """Replace a list that contains only one device name with that name."""
     return value[0] if isinstance(value, tuple) and len(value) == 1 else value
 
@@ -277,7 +277,7 @@ _DeviceText = Annotated[str, Field(min_length=1, max_length=IFNAME_MAX)]
 _Devices = Annotated[
     Annotated[_DeviceText, Tag("device")] | Annotated[tuple[_DeviceText, ...], Tag("bond")],
     Discriminator(_device_or_bond),
-    AfterValidator(_one_alone),
+    AfterValidator(_unwrap_single_device),
 ]
 
 

@@ -14,7 +14,9 @@ MEMBER_PORT = 6643
 Open vSwitch does not define a port for this purpose.
 """
 
-_FORM = re.compile(r"(?:(tcp|ssl):)?(?:\[([^]]+)\]|([^:]+)|([^][]+:[^][]*:[^][]*))(?::([0-9]{1,5}))?")
+_ADDRESS_PATTERN = re.compile(
+    r"(?:(tcp|ssl):)?(?:\[([^]]+)\]|([^:]+)|([^][]+:[^][]*:[^][]*))(?::([0-9]{1,5}))?"
+)
 """Matches an OVSDB server address with an optional protocol and an optional port.
 
 The five groups capture the protocol, an address in brackets, an address without colons, an IPv6 address
@@ -53,7 +55,7 @@ def parse_server_address(text: str) -> ServerAddress:
 
     Host names are rejected, because DNS would then control which server is contacted.
     """
-    match = _FORM.fullmatch(text)
+    match = _ADDRESS_PATTERN.fullmatch(text)
     protocol, bracketed, ipv4_text, _, port = match.groups() if match is not None else (None,) * 5
     address = bracketed or ipv4_text
     if not protocol or not address or not port or not 0 < int(port) < 65536:
@@ -70,7 +72,7 @@ def member_address(text: str) -> ServerAddress:
     The protocol and the port are optional, so '192.0.2.1' means ssl:192.0.2.1:6643. Host names are rejected,
     because the members store each other's addresses in the database.
     """
-    match = _FORM.fullmatch(text)
+    match = _ADDRESS_PATTERN.fullmatch(text)
     try:
         if match is None:
             raise ValueError

@@ -76,9 +76,9 @@ def layout_parts(topology: Topology) -> tuple[object, ...]:
     return topology.nodes, topology.links, topology.hosts
 
 
-def _on_hosts(topology: Topology) -> Mapping[str, str]:
+def _compute_placement(topology: Topology) -> Mapping[str, str]:
     only_host = _only_host(topology)
-    declared_hosts = {name: _own_place(node, only_host) for name, node in topology.nodes.items()}
+    declared_hosts = {name: _declared_location(node, only_host) for name, node in topology.nodes.items()}
     node_hosts = {name: place for name, place in declared_hosts.items() if place is not None}
     neighbours = defaultdict[str, list[str]](list)
     for link in topology.links:
@@ -104,7 +104,7 @@ def _on_hosts(topology: Topology) -> Mapping[str, str]:
     return node_hosts
 
 
-_LAST_PLACEMENT: Final = Latest(_on_hosts, layout_parts)
+_LAST_PLACEMENT: Final = Latest(_compute_placement, layout_parts)
 """Caches the latest node-to-host mapping, which each compilation needs about a dozen times."""
 
 
@@ -117,7 +117,7 @@ def daemons(topology: Topology) -> Mapping[str, str]:
     }
 
 
-def _own_place(node: Node, only: str | None) -> str | None:
+def _declared_location(node: Node, only: str | None) -> str | None:
     """Return the host or remote switch that a node declares, or None if the node declares neither.
 
     `only` is the host of a single-host topology, and is the default for bridges.

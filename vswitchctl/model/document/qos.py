@@ -41,7 +41,7 @@ DSCP = {
 """The DSCP values by name (RFC 2474 section 4.2.2, RFC 2597 section 6, RFCs 3246, 5865, 8622)."""
 
 
-def _spelled(value: str, units: Mapping[str, int]) -> tuple[str, str]:
+def _split_number_and_unit(value: str, units: Mapping[str, int]) -> tuple[str, str]:
     """Split a value such as '100 Mbit/s' into its number and normalised unit: ('100', 'mbit').
 
     An invalid value raises a ValueError whose message suggests the correct spelling.
@@ -53,7 +53,7 @@ def _spelled(value: str, units: Mapping[str, int]) -> tuple[str, str]:
     unit = written.lower()
     is_size = "byte" in units
     if not unit:
-        raise ValueError(f"the value has no unit; write {_with_unit(number, is_size)}")
+        raise ValueError(f"the value has no unit; write {_suggest_units(number, is_size)}")
     if unit in ("k", "m", "g", "t") and not is_size:
         unit += "bit"
     unit = unit if unit in units else unit.removesuffix("s")
@@ -70,7 +70,7 @@ def _spelled(value: str, units: Mapping[str, int]) -> tuple[str, str]:
     )
 
 
-def _with_unit(number: str, sizes: bool) -> str:
+def _suggest_units(number: str, sizes: bool) -> str:
     """Return suggestions such as '64byte or 64bit' for a number that the user wrote without a unit."""
     if sizes:
         return f"{number}byte or {number}bit"
@@ -79,8 +79,8 @@ def _with_unit(number: str, sizes: bool) -> str:
     return f"{number}mbit, {number}kbit or {number}gbit"
 
 
-def _bits(value: str, units: Mapping[str, int]) -> int:
-    number, unit = _spelled(value, units)
+def _parse_bits(value: str, units: Mapping[str, int]) -> int:
+    number, unit = _split_number_and_unit(value, units)
     bits = int(float(number) * units[unit])
     if bits <= 0:
         raise ValueError("a rate must be above zero")
@@ -92,7 +92,7 @@ def rate_bits(value: str) -> int:
 
     A missing or unknown unit raises ValueError.
     """
-    return _bits(value, _BITS)
+    return _parse_bits(value, _BITS)
 
 
 def burst_bits(value: str) -> int:
@@ -100,30 +100,30 @@ def burst_bits(value: str) -> int:
 
     A missing or unknown unit raises ValueError.
     """
-    return _bits(value, _BITS | _BYTES)
+    return _parse_bits(value, _BITS | _BYTES)
 
 
 def _text(value: Any) -> str:
     return str(whole(value))
 
 
-def _rate(value: Any) -> str:
+def _parse_rate(value: Any) -> str:
     bits = rate_bits(_text(value))
     if bits % 1000 or bits > MOST * 1000:
         raise ValueError(
             "a rate must be a whole number of kilobits per second, and at most 4294967295kbit; write a "
             f"valid rate such as {min(MOST, max(1, bits // 1000))}kbit"
         )
-    return "".join(_spelled(_text(value), _BITS))
+    return "".join(_split_number_and_unit(_text(value), _BITS))
 
 
-def _burst(value: Any) -> str:
+def _parse_burst(value: Any) -> str:
     if burst_bits(_text(value)) > MOST * 1000:
         raise ValueError("a burst can be at most 4294967295kbit; write a smaller value")
-    return "".join(_spelled(_text(value), _BITS | _BYTES))
+    return "".join(_split_number_and_unit(_text(value), _BITS | _BYTES))
 
 
-def _packets(value: Any) -> int:
+def _parse_packet_rate(value: Any) -> int:
     match = re.fullmatch(r"(\d+)\s*([a-zA-Z]*)", str(whole(value)).strip())
     unit = "pps" if match is None else (match[2] or "pps").lower()
     if match is None or isinstance(value, bool) or unit not in _PACKETS:
@@ -137,7 +137,7 @@ def _packets(value: Any) -> int:
     return number
 
 
-def _dscp(value: Any) -> int | str:
+def _parse_dscp(value: Any) -> int | str:
     number = whole(value)
     if type(number) is int and number in range(64):
         return number
@@ -153,10 +153,10 @@ def dscp_number(value: int | str) -> int:
     return value if isinstance(value, int) else DSCP[value]
 
 
-Rate = Annotated[str, BeforeValidator(_rate)]
-Burst = Annotated[str, BeforeValidator(_burst)]
-PacketRate = Annotated[int, BeforeValidator(_packets)]
-Dscp = Annotated[int | str, BeforeValidator(_dscp)]
+Rate = Annotated[str, BeforeValidator(_parse_rate)]
+Burst = Annotated[str, BeforeValidator(_parse_burst)]
+PacketRate = Annotated[int, BeforeValidator(_parse_packet_rate)]
+Dscp = Annotated[int | str, BeforeValidator(_parse_dscp)]
 
 
 class BothWays(BaseModel):
@@ -181,7 +181,7 @@ class BothWays(BaseModel):
         return getattr(self, "in" if inbound else "out")
 
 
-def _both(check: Callable[[Any], Any]) -> BeforeValidator:
+def _both_directions_validator(check: Callable[[Any], Any]) -> BeforeValidator:
     """Return a validator that applies a single limit to both inbound and outbound traffic.
 
     The limit is validated before it is copied, so an invalid limit causes only one error message.
@@ -218,9 +218,9 @@ else:
         _ways("PacketsBothWays", PacketRate, patterns.PACKETS),
     )
 
-Rates = Annotated[RateBothWays, _both(_rate)]
-Bursts = Annotated[BurstBothWays, _both(_burst)]
-PacketRates = Annotated[PacketsBothWays, _both(_packets)]
+Rates = Annotated[RateBothWays, _both_directions_validator(_parse_rate)]
+Bursts = Annotated[BurstBothWays, _both_directions_validator(_parse_burst)]
+PacketRates = Annotated[PacketsBothWays, _both_directions_validator(_parse_packet_rate)]
 
 
 class Storm(BaseModel):

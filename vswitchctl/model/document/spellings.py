@@ -23,7 +23,7 @@ def _is_stored(info: ValidationInfo) -> bool:
     return isinstance(info.context, Mapping) and bool(info.context.get("stored"))
 
 
-def _clean(value: str, info: ValidationInfo) -> str:
+def _clean_address(value: str, info: ValidationInfo) -> str:
     """Strip the whitespace around an IP address, and reject an IPv6 zone ID such as '%eth0'.
 
     A zone ID names a device of only one host (RFC 4007). In a stored topology, the zone ID is removed instead
@@ -64,11 +64,11 @@ def as_numbers(text: str) -> tuple[int, int] | None:
     return (int.from_bytes(packed, "big"), host_bits) if inet_ntop(family, packed) == address else None
 
 
-def _typed_subnet(value: str, info: ValidationInfo, what: str) -> str:
+def _parse_subnet(value: str, info: ValidationInfo, what: str) -> str:
     numbers = as_numbers(value)
     if numbers is not None and not numbers[0] & numbers[1]:
         return value
-    text = _clean(value, info)
+    text = _clean_address(value, info)
     try:
         network = ip_network(text)
     except ValueError as error:
@@ -102,11 +102,11 @@ def probable_length(address: IPv4Address | IPv6Address) -> int:
 
 
 def subnet(value: str, info: ValidationInfo) -> str:
-    return _typed_subnet(value, info, "not a subnet in CIDR form, e.g. 10.1.0.0/24")
+    return _parse_subnet(value, info, "not a subnet in CIDR form, e.g. 10.1.0.0/24")
 
 
 def allowed_addresses(value: str, info: ValidationInfo) -> str:
-    return _typed_subnet(
+    return _parse_subnet(
         value, info, "not an address or subnet: write a valid value, e.g. 10.1.0.100 or 10.1.0.0/24"
     )
 
@@ -114,7 +114,7 @@ def allowed_addresses(value: str, info: ValidationInfo) -> str:
 def cidr(value: Any, info: ValidationInfo) -> str:
     if not isinstance(value, str):
         raise ValueError("an address or subnet must be a string, e.g. 10.1.0.0/24")
-    return _typed_subnet(value, info, "not an address or subnet: write a valid value, e.g. 10.1.0.0/24")
+    return _parse_subnet(value, info, "not an address or subnet: write a valid value, e.g. 10.1.0.0/24")
 
 
 def route_target(value: str, info: ValidationInfo) -> str:
@@ -135,7 +135,7 @@ def is_auto(value: Any) -> bool:
 def interface_address(value: str, info: ValidationInfo) -> str:
     if as_numbers(value) is not None:
         return value
-    text = _clean(value, info)
+    text = _clean_address(value, info)
     if text.lower() in ("any", "dhcp", "dhcp4", "dhcp6", "dynamic", "slaac"):
         raise ValueError("not an IP address; write 'auto' to let vswitchctl assign a permanent address")
     if "/" not in text:
@@ -147,7 +147,7 @@ def interface_address(value: str, info: ValidationInfo) -> str:
 
 
 def address(value: str, info: ValidationInfo) -> str:
-    text = _clean(value, info)
+    text = _clean_address(value, info)
     try:
         return str(ip_address(text))
     except ValueError as error:
@@ -155,7 +155,7 @@ def address(value: str, info: ValidationInfo) -> str:
 
 
 def tunnel_address(value: str, info: ValidationInfo) -> str:
-    text = _clean(value, info)
+    text = _clean_address(value, info)
     try:
         interface = ip_interface(text)
     except ValueError as error:
@@ -165,7 +165,7 @@ def tunnel_address(value: str, info: ValidationInfo) -> str:
     return str(interface) if "/" in text else str(interface.ip)
 
 
-_MACS: Final = re.compile(
+_MAC_PATTERN: Final = re.compile(
     r"([0-9a-f]{2}:){5}[0-9a-f]{2}|([0-9a-f]{2}-){5}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|[0-9a-f]{12}"
 )
 """Matches a MAC address with colons (Linux), hyphens (Windows), dots (Cisco) or no separators."""
@@ -174,7 +174,7 @@ _MACS: Final = re.compile(
 def mac(value: str) -> str:
     """Validate a unicast MAC address, and return it in lower case with colons."""
     text = value.strip().lower()
-    if not _MACS.fullmatch(text):
+    if not _MAC_PATTERN.fullmatch(text):
         raise ValueError("a MAC address must be six pairs of hex digits, e.g. 02:00:00:00:00:01")
     digits = re.sub("[^0-9a-f]", "", text)
     if int(digits[:2], 16) & 1:

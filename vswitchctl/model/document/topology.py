@@ -48,7 +48,7 @@ MAX_TRUNK_INTERFACES = 20_000
 """The maximum number of VLAN interfaces that `trunk: all` may generate in one topology."""
 
 
-def _one_group(value: Any) -> Any:
+def _wrap_single_group(value: Any) -> Any:
     """Treat a flat list of endpoint names as a list that contains one group of endpoints."""
     is_flat_list = isinstance(value, list | tuple) and value and all(isinstance(item, str) for item in value)
     return (value,) if is_flat_list else value
@@ -60,7 +60,7 @@ class Expect(Entity):
     `vswitchctl verify` checks these expectations.
     """
 
-    reachable: Annotated[tuple[tuple[EndText, ...], ...], BeforeValidator(_one_group)] = key(
+    reachable: Annotated[tuple[tuple[EndText, ...], ...], BeforeValidator(_wrap_single_group)] = key(
         (),
         description=(
             "A list of groups of endpoints. Endpoints in the same group must be able to reach each "

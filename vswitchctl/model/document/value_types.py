@@ -61,10 +61,10 @@ Name = Annotated[
 ]
 
 
-def _nic_mac(value: str) -> str:
+def _check_nic_name(value: str) -> str:
     nic, dot, tag = value.partition(".")
     if tag_of(value):
-        return _nic_mac(nic) + dot + tag
+        return _check_nic_name(nic) + dot + tag
     address = mac(value)
     if address != value:
         raise ValueError(
@@ -73,7 +73,7 @@ def _nic_mac(value: str) -> str:
     return address
 
 
-def _domain_name(value: str) -> str:
+def _check_domain_name(value: str) -> str:
     if not value.isprintable() or "/" in value or value != value.strip():
         raise ValueError(
             "not a valid name for a libvirt domain; write the name as shown by 'virsh list --all'"
@@ -81,18 +81,20 @@ def _domain_name(value: str) -> str:
     return value
 
 
-def _endpoint(value: str) -> str:
+def _normalise_server_address(value: str) -> str:
     return str(parse_server_address(value))
 
 
 Mac = Annotated[str, AfterValidator(mac)]
-NicMac = Annotated[str, AfterValidator(_nic_mac)]
-DomainName = Annotated[str, StringConstraints(min_length=1, max_length=255), AfterValidator(_domain_name)]
+NicMac = Annotated[str, AfterValidator(_check_nic_name)]
+DomainName = Annotated[
+    str, StringConstraints(min_length=1, max_length=255), AfterValidator(_check_domain_name)
+]
 Subnet = Annotated[str, AfterValidator(subnet)]
 InterfaceAddress = Annotated[str, AfterValidator(interface_address)]
 Address = Annotated[str, AfterValidator(address)]
 TunnelAddress = Annotated[str, AfterValidator(tunnel_address)]
-EndpointText = Annotated[str, AfterValidator(_endpoint)]
+EndpointText = Annotated[str, AfterValidator(_normalise_server_address)]
 AllowedAddresses = Annotated[str, AfterValidator(allowed_addresses)]
 AddressRange = Annotated[str, BeforeValidator(address_range)]
 RouteTarget = Annotated[str, AfterValidator(route_target)]

@@ -28,13 +28,13 @@ class PortVlan(NamedTuple):
     untagged: bool = False
 
 
-def port_words(vlans: Iterable[PortVlan], *, isolated: bool) -> str:
+def format_port_settings(vlans: Iterable[PortVlan], *, isolated: bool) -> str:
     """Encode a bridge port's settings as text. The text is empty for the kernel's default settings."""
-    vlan_list = ",".join(f"{vlan.vid}{_flags(vlan)}" for vlan in vlans)
+    vlan_list = ",".join(f"{vlan.vid}{_format_flags(vlan)}" for vlan in vlans)
     return " ".join(filter(None, (ISOLATED if isolated else "", f"{_VLANS}{vlan_list}" if vlan_list else "")))
 
 
-def _flags(vlan: PortVlan) -> str:
+def _format_flags(vlan: PortVlan) -> str:
     flags = "p" * vlan.pvid + "u" * vlan.untagged
     return f":{flags}" if flags else ""
 

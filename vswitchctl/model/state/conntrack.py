@@ -10,14 +10,14 @@ from pydantic import AfterValidator, Field
 
 
 @lru_cache(maxsize=65536)
-def canonical(text: str) -> str:
+def canonical_address(text: str) -> str:
     """Return an IP address in canonical form. An invalid address or a zone ID raises ValueError."""
     if "%" in text:
         raise ValueError(f"{text[:60]!r} is not an IP address")
     return str(ip_address(text))
 
 
-Address = Annotated[str, AfterValidator(canonical)]
+Address = Annotated[str, AfterValidator(canonical_address)]
 Name = Annotated[str, Field(pattern=r"^[a-z0-9]{1,16}$")]
 Octet = Annotated[int, Field(ge=0, lt=1 << 8)]
 Port = Annotated[int, Field(ge=0, lt=1 << 16)]
@@ -86,7 +86,7 @@ class Ends(NamedTuple):
     octets: Count = 0
 
 
-NUMBERS = {"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132}
+IP_PROTOCOL_NUMBERS = {"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132}
 """The IANA numbers of the IP protocols that Open vSwitch knows by name."""
 
 _ICMP_REQUESTS = frozenset({8, 13, 15})
@@ -154,4 +154,4 @@ class Connection(NamedTuple):
         """
         if self.protocol == "icmp":
             return self.original.icmp is not None and self.original.icmp[1] in _ICMP_REQUESTS
-        return self.protocol in NUMBERS and self.protocol != "icmpv6"
+        return self.protocol in IP_PROTOCOL_NUMBERS and self.protocol != "icmpv6"

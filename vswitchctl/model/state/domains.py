@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
 
-BYPASSES: Mapping[str, str] = {
+BYPASS_REASONS: Mapping[str, str] = {
     "hostdev": "the VM uses a device of the host directly (PCI passthrough or SR-IOV)",
     "vdpa": "the VM's queues are connected directly to a network card (vDPA)",
     "direct": "macvtap passes the VM's frames directly to a device of the host",

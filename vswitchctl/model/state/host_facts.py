@@ -170,7 +170,7 @@ class ForeignFacts:
     filtered: frozenset[str] = frozenset()
 
 
-class Echo(NamedTuple):
+class PingResult(NamedTuple):
     """The result of pinging another host.
 
     `answers` is true if any ping got a reply. `whole` is true if a ping with the full path MTU got a reply.
@@ -213,7 +213,7 @@ class HostFacts:
     unknown: Mapping[str, str] = field(default_factory=dict)
     certificates: tuple[CertificateFact, ...] = ()
     host: str = ""
-    echoes: Mapping[str, Echo] = field(default_factory=dict)
+    echoes: Mapping[str, PingResult] = field(default_factory=dict)
     nics: Mapping[VifKey, int] = field(default_factory=dict)
     devices: Mapping[str, HostDevice] = field(default_factory=dict)
     queued: Mapping[str, bool] = field(default_factory=dict)

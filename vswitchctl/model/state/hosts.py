@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-FOR_TENANT: Final = "Vswitchctl-Tenant"
+TENANT_HEADER: Final = "Vswitchctl-Tenant"
 """The HTTP header that restricts a request between hosts to one tenant.
 
 The header can only remove data from the reply, and never grants additional access.
@@ -40,7 +40,7 @@ class Report(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class PeerRequest:
     """An API request to the daemon of another host. The reply covers only that host.
 
     `path` includes the API prefix. If `tenant` is set, the request is restricted to that tenant. The request

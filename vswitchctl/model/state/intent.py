@@ -30,7 +30,7 @@ If an ACL is missing from the mapping, its rules are numbered 1, 2, 3 and so on.
 NO_PLACES: Places = {}
 
 
-def places_in(acls: Acls, places: Places, acl: str) -> Sequence[int]:
+def rule_sequence_numbers(acls: Acls, places: Places, acl: str) -> Sequence[int]:
     """Return the sequence numbers of an ACL's rules. By default, the rules are numbered from 1."""
     return places.get(acl) or range(1, len(acls[acl]) + 1)
 

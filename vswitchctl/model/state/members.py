@@ -10,13 +10,13 @@ from uuid import UUID
 
 from vswitchctl.model.topology import OWN_NAME, Network, Topology, device_name
 
-NAME_MAX = 63
+MAX_NAME_LENGTH = 63
 """The maximum length of a name in a topology, which matches the limit of `model.topology.Name`."""
 
 DEFAULT_GROUP: Final = "default"
 """The port group that a NIC gets if its libvirt XML does not select a port group."""
 
-_MARK: Final = b"vswnet"
+_UUID_PREFIX: Final = b"vswnet"
 """The six-byte UUID prefix that marks the libvirt networks that vswitchctl created.
 
 The mark is in the UUID, because network metadata can be changed only with libvirt 9.7 or later
@@ -123,7 +123,7 @@ class RefusedClaim(NamedTuple):
         )
 
 
-class OwnNetwork(NamedTuple):
+class ManagedLibvirtNetwork(NamedTuple):
     """The desired definition of a libvirt network that vswitchctl manages.
 
     `bridge` is the Linux bridge that libvirt creates for the network. `mtu` is the MTU of the VMs' NICs.
@@ -155,14 +155,14 @@ def network_uuid(topology: str, network: str) -> str:
     The result is a version 8 UUID (RFC 9562 section 5.8).
     """
     digest = hashlib.blake2b(f"{topology}/{network}".encode(), digest_size=10).digest()
-    value = bytearray(_MARK + digest)
+    value = bytearray(_UUID_PREFIX + digest)
     value[6], value[8] = 0x80 | value[6] & 0x0F, 0x80 | value[8] & 0x3F
     return str(UUID(bytes=bytes(value)))
 
 
 def is_ours(uuid: str) -> bool:
     """Check whether vswitchctl created the libvirt network with this UUID."""
-    return uuid.replace("-", "").startswith(_MARK.hex()) and uuid[14:15] == "8"
+    return uuid.replace("-", "").startswith(_UUID_PREFIX.hex()) and uuid[14:15] == "8"
 
 
 def network_bridge(topology: str, network: str) -> str:
@@ -175,5 +175,5 @@ def network_bridge(topology: str, network: str) -> str:
 
 def node_name(text: str) -> str:
     """Convert the name of a libvirt domain to a valid node name."""
-    name = re.sub(r"[^A-Za-z0-9_.-]", "-", text)[:NAME_MAX]
+    name = re.sub(r"[^A-Za-z0-9_.-]", "-", text)[:MAX_NAME_LENGTH]
     return re.sub(r"^[^A-Za-z0-9]+", "", name) or "unnamed"

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vswitchctl.model.state.owner import Owner
 
-SHOWN = 4
+MAX_LISTED_QUEUES = 4
 """The maximum number of a port's queues that a message lists individually."""
 
 _UNITS = (("gbit", 10**9), ("mbit", 10**6), ("kbit", 10**3), ("bit", 1))
@@ -46,7 +46,7 @@ class QueuesSpec:
     guaranteed: tuple[Guarantee, ...] = ()
 
     def __str__(self) -> str:
-        return ", ".join([f"at most {self.rate_text}", *_few(list(map(str, self.guaranteed)))])
+        return ", ".join([f"at most {self.rate_text}", *_truncate_list(list(map(str, self.guaranteed)))])
 
     @property
     def rate_text(self) -> str:
@@ -59,9 +59,9 @@ class QueuesSpec:
             if self.rate != wanted.rate
             else []
         )
-        return ", ".join([*parts, *_few(list(self._queues_that_differ(wanted)))])
+        return ", ".join([*parts, *_truncate_list(list(self._describe_queue_changes(wanted)))])
 
-    def _queues_that_differ(self, wanted: QueuesSpec) -> Iterator[str]:
+    def _describe_queue_changes(self, wanted: QueuesSpec) -> Iterator[str]:
         current, desired = ({queue.number: queue for queue in spec.guaranteed} for spec in (self, wanted))
         for number in sorted(current.keys() | desired.keys()):
             present, needed = current.get(number), desired.get(number)
@@ -72,6 +72,6 @@ class QueuesSpec:
                 )
 
 
-def _few(texts: list[str]) -> list[str]:
-    omitted = len(texts) - SHOWN
-    return [*texts[:SHOWN], *([f"and {omitted} more"] if omitted > 0 else [])]
+def _truncate_list(texts: list[str]) -> list[str]:
+    omitted = len(texts) - MAX_LISTED_QUEUES
+    return [*texts[:MAX_LISTED_QUEUES], *([f"and {omitted} more"] if omitted > 0 else [])]

@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 from vswitchctl.time_scale import scaled
 
-OFTEN: Final = 3
-"""A process is reported as faulty if it is restarted this many times within `LATELY_SECONDS`."""
+RESTART_THRESHOLD: Final = 3
+"""A process is reported as faulty if it is restarted this many times within `RESTART_WINDOW_SECONDS`."""
 
-LATELY_SECONDS: Final = scaled(600.0)
+RESTART_WINDOW_SECONDS: Final = scaled(600.0)
 
 
 class Restart(NamedTuple):
@@ -35,11 +35,13 @@ def restart_problems(restarts: Iterable[Restart], now: float) -> dict[str, tuple
     problems = {}
     for name, attempts in by_name.items():
         last = attempts[-1]
-        recent_count = sum(entry.time > now - LATELY_SECONDS and not entry.failure for entry in attempts)
+        recent_count = sum(
+            entry.time > now - RESTART_WINDOW_SECONDS and not entry.failure for entry in attempts
+        )
         if last.failure:
             problems[name] = (f"process {name} exited and cannot be restarted: {last.failure}", last.log)
-        elif recent_count >= OFTEN:
-            minutes = round(LATELY_SECONDS / 60)
+        elif recent_count >= RESTART_THRESHOLD:
+            minutes = round(RESTART_WINDOW_SECONDS / 60)
             problems[name] = (
                 f"process {name} keeps exiting: {recent_count} restarts in {minutes} minutes",
                 last.log,

@@ -13,7 +13,7 @@ from vswitchctl.model.topology import EndpointNode, Interface, Topology, Vm
 from vswitchctl.model.views.plan import AddressChange
 from vswitchctl.topology.addresses.automatic import NetworkAddresses
 from vswitchctl.topology.members import effective
-from vswitchctl.topology.object_reuse import shares_layout, sharing
+from vswitchctl.topology.object_reuse import reuse_unchanged_objects, shares_layout
 from vswitchctl.topology.queries.dhcp import lease_time_of
 
 
@@ -23,7 +23,9 @@ def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]
     The hosts use the same algorithm in `intent/member_rows.py`. If several hosts want the same free address,
     the host that writes first gets the address. The result can then differ from this prediction.
     """
-    if not stored.members or shares_layout(sharing(topology, stored.declared), stored.declared):
+    if not stored.members or shares_layout(
+        reuse_unchanged_objects(topology, stored.declared), stored.declared
+    ):
         return stored.members
     members = sorted(
         effective(stored.members), key=lambda member: (member.network, member.domain, member.mac)

@@ -16,8 +16,8 @@ from vswitchctl.model.document.nat import Forward
 from vswitchctl.model.topology import Interface, Link, Namespace, Router, Topology, link_name
 from vswitchctl.model.views.plan import DeclaredChange, FieldChange
 from vswitchctl.planning.declared.pairing import pair_ordered, pair_unordered
-from vswitchctl.planning.declared.values import field_changes, written, written_keys
-from vswitchctl.topology.object_reuse import alike
+from vswitchctl.planning.declared.values import field_changes, format_fields, format_value
+from vswitchctl.topology.object_reuse import is_equal_in_order
 from vswitchctl.topology.queries.routing import default_gateways
 
 SECTION_KINDS: Final = {
@@ -78,21 +78,21 @@ class _Comparison:
         old, new = self._old, self._new
         subject = _Subject("topology", getattr(new or old, "name", ""), "topology")
         skipped = {*SECTION_KINDS, "links", "acls", *(() if old and new else ("name",))}
-        yield from self._object(subject, old, new, skipped)
+        yield from self._object_changes(subject, old, new, skipped)
         for section in Topology.model_fields:
             if section in SECTION_KINDS:
-                for name, old_entity, new_entity in _differing(old, new, section):
-                    yield from self._entity(section, name, old_entity, new_entity)
+                for name, old_entity, new_entity in _differing_entries(old, new, section):
+                    yield from self._entity_changes(section, name, old_entity, new_entity)
             elif section == "links":
                 yield from self._links(getattr(old, section, ()), getattr(new, section, ()))
             elif section == "acls":
-                for name, old_rules, new_rules in _differing(old, new, section):
+                for name, old_rules, new_rules in _differing_entries(old, new, section):
                     yield from self._acl(name, old_rules, new_rules)
 
-    def _entity(self, section: str, name: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
+    def _entity_changes(self, section: str, name: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
         if old is not None and new is not None and type(old) is not type(new):
-            yield from self._entity(section, name, old, None)
-            yield from self._entity(section, name, None, new)
+            yield from self._entity_changes(section, name, old, None)
+            yield from self._entity_changes(section, name, None, new)
             return
         model = new or old
         kind = model.kind if section == "nodes" else SECTION_KINDS[section]
@@ -103,32 +103,34 @@ class _Comparison:
             [key for key in PART_KEYS if key in model.__dict__] if is_in_both or section != "nodes" else []
         )
         subject = _Subject(kind, name, entity)
-        yield from self._object(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
+        yield from self._object_changes(subject, old, new, {"kind", *parts}, self._interface_order(old, new))
         for key in parts:
-            yield from self._parts(subject, key, old, new)
+            yield from self._part_changes(subject, key, old, new)
 
-    def _parts(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
+    def _part_changes(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
         """Yield the changes to the items under one key of an object, such as its interfaces or routes."""
         name, entity = owner.name, owner.entity
         if key == "interfaces":
-            for part, old_part, new_part in _differing(old, new, key):
+            for part, old_part, new_part in _differing_entries(old, new, key):
                 end = f"{name}:{part}"
-                yield from self._object(_Subject("interface", end, f"interfaces/{end}"), old_part, new_part)
+                yield from self._object_changes(
+                    _Subject("interface", end, f"interfaces/{end}"), old_part, new_part
+                )
         elif key == "portgroups":
-            for part, old_part, new_part in _differing(old, new, key):
+            for part, old_part, new_part in _differing_entries(old, new, key):
                 subject = _Subject("port group", f"{part} of {name}", entity, f"{entity}/{part}")
-                yield from self._object(subject, old_part, new_part)
+                yield from self._object_changes(subject, old_part, new_part)
         elif key == "floating":
             yield from self._floating_ips(owner, getattr(old, key, {}), getattr(new, key, {}))
         else:
             kind, name_of, skipped, prefix = _LISTS[key]
             old_items, new_items = getattr(old, key, ()), getattr(new, key, ())
             for old_index, new_index in pair_unordered(old_items, new_items, name_of):
-                old_item, new_item = _at(old_items, old_index), _at(new_items, new_index)
-                number = _number(old_index, new_index)
+                old_item, new_item = _item_at(old_items, old_index), _item_at(new_items, new_index)
+                number = _item_position(old_index, new_index)
                 path = f"{entity}/{prefix}{number}" if isinstance(new or old, Router) else ""
                 subject = _Subject(kind, f"{name_of(new_item or old_item)} of {name}", entity, path)
-                yield from self._object(subject, old_item, new_item, skipped)
+                yield from self._object_changes(subject, old_item, new_item, skipped)
 
     def _floating_ips(
         self, router: _Subject, old: Mapping[str, str], new: Mapping[str, str]
@@ -144,11 +146,11 @@ class _Comparison:
 
     def _links(self, old: Sequence[Link], new: Sequence[Link]) -> Iterator[DeclaredChange]:
         for old_index, new_index in pair_unordered(old, new, link_name) if old is not new else ():
-            old_link, new_link = _at(old, old_index), _at(new, new_index)
+            old_link, new_link = _item_at(old, old_index), _item_at(new, new_index)
             link = new_link or old_link
-            if (old_link and new_link) or not _follows_from_interface(link):
+            if (old_link and new_link) or not _is_implied_vlan_link(link):
                 subject = _Subject("link", " -- ".join(link.ends), f"links/{link_name(link)}")
-                yield from self._object(subject, old_link, new_link, {"ends"})
+                yield from self._object_changes(subject, old_link, new_link, {"ends"})
 
     def _acl(
         self, name: str, old: Sequence[Rule] | None, new: Sequence[Rule] | None
@@ -157,16 +159,16 @@ class _Comparison:
         if old is None or new is None:
             yield self._change(_Subject("ACL", name, entity), old, new, [])
         for old_index, new_index in pair_ordered(old or (), new or ()):
-            old_rule, new_rule = _at(old or (), old_index), _at(new or (), new_index)
-            number = _number(old_index, new_index)
+            old_rule, new_rule = _item_at(old or (), old_index), _item_at(new or (), new_index)
+            number = _item_position(old_index, new_index)
             subject = _Subject("ACL rule", f"{name} #{number}", entity, f"{entity}/{number}")
             if old_index is None or new_index is None:
-                yield from self._object(subject, old_rule, new_rule)
+                yield from self._object_changes(subject, old_rule, new_rule)
                 continue
             fields = list(field_changes(old_rule, new_rule)) or [
                 FieldChange(key="position", old=str(old_index + 1), new=str(number))
             ]
-            unchanged = written_keys(new_rule, {field.key.partition(".")[0] for field in fields})
+            unchanged = format_fields(new_rule, {field.key.partition(".")[0] for field in fields})
             context = ", ".join(f"{key}: {text}" for key, text in unchanged.items())
             yield self._change(subject, old_rule, new_rule, fields, context)
 
@@ -181,10 +183,10 @@ class _Comparison:
         )
         if set(default_gateways(self._new, in_old_order)) == set(default_gateways(self._new, new)):
             return []
-        old_order, new_order = written(tuple(old.interfaces)), written(tuple(new.interfaces))
+        old_order, new_order = format_value(tuple(old.interfaces)), format_value(tuple(new.interfaces))
         return [FieldChange(key="order of interfaces", old=old_order, new=new_order)]
 
-    def _object(
+    def _object_changes(
         self,
         subject: _Subject,
         old: BaseModel | None,
@@ -197,10 +199,10 @@ class _Comparison:
             if fields := [*field_changes(old, new, skipped), *more_fields]:
                 yield self._change(subject, old, new, fields)
         elif new is not None:
-            fields = [FieldChange(key=key, new=text) for key, text in written_keys(new, skipped).items()]
+            fields = [FieldChange(key=key, new=text) for key, text in format_fields(new, skipped).items()]
             yield self._change(subject, old, new, fields)
         elif old is not None:
-            fields = [FieldChange(key=key, old=text) for key, text in written_keys(old, skipped).items()]
+            fields = [FieldChange(key=key, old=text) for key, text in format_fields(old, skipped).items()]
             yield self._change(subject, old, new, fields)
 
     def _change(
@@ -236,7 +238,7 @@ the path prefix for looking up the item's source location.
 """
 
 
-def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
+def _differing_entries(old: object, new: object, key: str) -> Iterator[tuple[str, Any, Any]]:
     """Compare the dictionary attribute `key` of two objects, and yield (name, old, new) for each change."""
     old_items, new_items = getattr(old, key, {}), getattr(new, key, {})
     if old_items is new_items:
@@ -244,15 +246,15 @@ def _differing(old: object, new: object, key: str) -> Iterator[tuple[str, Any, A
     yield from ((name, item, None) for name, item in old_items.items() if name not in new_items)
     for name, item in new_items.items():
         old_item = old_items.get(name)
-        if old_item is not item and not alike(item, old_item):
+        if old_item is not item and not is_equal_in_order(item, old_item):
             yield name, old_item, item
 
 
-def _at(items: Sequence[Any], index: int | None) -> Any:
+def _item_at(items: Sequence[Any], index: int | None) -> Any:
     return None if index is None else items[index]
 
 
-def _number(old_index: int | None, new_index: int | None) -> int:
+def _item_position(old_index: int | None, new_index: int | None) -> int:
     """Return an item's position in the new list, or in the old list if the item is removed.
 
     The first item has the position 1.
@@ -260,7 +262,7 @@ def _number(old_index: int | None, new_index: int | None) -> int:
     return 1 + ((old_index or 0) if new_index is None else new_index)
 
 
-def _follows_from_interface(link: Link) -> bool:
+def _is_implied_vlan_link(link: Link) -> bool:
     """Check whether the model added the link for a VLAN interface. A file does not contain such links."""
     return link.kind == "vlan" and link == Link(ends=link.ends, kind="vlan")
 

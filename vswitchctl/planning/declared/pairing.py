@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pydantic import BaseModel
 
-from vswitchctl.planning.declared.values import meaning
+from vswitchctl.planning.declared.values import normalize_value
 
 Pair = tuple[int | None, int | None]
 """The index of an item in the old list and in the new list. An index is None if that list lacks the item."""
@@ -29,7 +29,7 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
     changed: list[Pair] = []
     # Most unchanged items are the same objects (topology/object_reuse.py), and comparing their ids is cheap.
-    identities: tuple[Callable[[Any], Hashable], ...] = (id, meaning, name_of)
+    identities: tuple[Callable[[Any], Hashable], ...] = (id, normalize_value, name_of)
     for identity in identities if old and new else ():
         pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})
         paired_old = set(pairs.values())
@@ -48,8 +48,8 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
     # Skipping the equal rules at both ends saves time. In addition, SequenceMatcher would not match rules
     # that occur often in a long list.
     old_middle, new_middle = _differing_middle(old, new)
-    old_meanings = {index: meaning(old[index]) for index in old_middle}
-    new_meanings = {index: meaning(new[index]) for index in new_middle}
+    old_meanings = {index: normalize_value(old[index]) for index in old_middle}
+    new_meanings = {index: normalize_value(new[index]) for index in new_middle}
     matcher = SequenceMatcher(a=list(old_meanings.values()), b=list(new_meanings.values()))
     blocks = [
         (old_middle[old_start:old_end], new_middle[new_start:new_end])
@@ -65,7 +65,9 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
         candidates = [index for index in new_indexes if index not in moved]
         edited: dict[int, int] = {}
         for old_index in (index for index in old_indexes if index not in moved_old):
-            distances = [_distance(old[old_index], new[index]) for index in candidates[:MAX_EDIT_DISTANCE]]
+            distances = [
+                _count_differing_keys(old[old_index], new[index]) for index in candidates[:MAX_EDIT_DISTANCE]
+            ]
             if distances and min(distances) <= MAX_EDITED_KEYS:
                 position = distances.index(min(distances))
                 edited[candidates[position]] = old_index
@@ -92,5 +94,5 @@ def _match(old: dict[int, Hashable], new: dict[int, Hashable]) -> dict[int, int]
     return {index: indexes[identity].popleft() for index, identity in new.items() if indexes.get(identity)}
 
 
-def _distance(old: BaseModel, new: BaseModel) -> int:
+def _count_differing_keys(old: BaseModel, new: BaseModel) -> int:
     return sum(value != new.__dict__[key] for key, value in old.__dict__.items())

@@ -15,7 +15,7 @@ from typing import Final
 from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
 from vswitchctl.diagnostics.verification.impact import count_pairs, joint_classes
-from vswitchctl.diagnostics.verification.outside import outside_ways
+from vswitchctl.diagnostics.verification.outside import find_nat_paths
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import TrafficChange
 from vswitchctl.planning.declared.traffic_words import all_kinds_of_traffic, traffic_words
@@ -59,8 +59,8 @@ def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[Tra
     classes = list(joint_classes(before, after).values())
     if bounded and len(classes) ** 2 * len(kinds) > MAX_VERDICTS:
         return None
-    changes = [*_between_endpoints(before, after, classes), *_through_nat(old, new, kinds)]
-    return tuple(sorted(_merged(changes), key=lambda change: (change.gained, -change.pairs)))
+    changes = [*_endpoint_changes(before, after, classes), *_nat_changes(old, new, kinds)]
+    return tuple(sorted(_merge_changes(changes), key=lambda change: (change.gained, -change.pairs)))
 
 
 def _is_large(topology: Topology) -> bool:
@@ -81,7 +81,7 @@ def _is_large(topology: Topology) -> bool:
     return sum(counts) > MAX_OTHER_ITEMS
 
 
-def _between_endpoints(
+def _endpoint_changes(
     before: ExpectedMatrix, after: ExpectedMatrix, classes: Sequence[Sequence[PlacedEndpoint]]
 ) -> Iterator[TrafficChange]:
     for sources, targets in product(classes, repeat=2):
@@ -89,7 +89,10 @@ def _between_endpoints(
         if not pairs:
             continue
         source, target = next((a, b) for a, b in product(sources, targets) if a.node != b.node)
-        old, new = _reaching(before, source.end, target.end), _reaching(after, source.end, target.end)
+        old, new = (
+            _allowed_traffic(before, source.end, target.end),
+            _allowed_traffic(after, source.end, target.end),
+        )
         versions = {kind.version for kind in old | new}
         for gained, changed in ((False, old - new), (True, new - old)):
             if changed:
@@ -103,14 +106,14 @@ def _between_endpoints(
                 )
 
 
-def _reaching(matrix: ExpectedMatrix, source: str, target: str) -> set[Traffic]:
+def _allowed_traffic(matrix: ExpectedMatrix, source: str, target: str) -> set[Traffic]:
     if source not in matrix.endpoints or target not in matrix.endpoints:
         return set()
     verdicts = matrix.verdicts(source, target)
     return {kind for kind, verdict in zip(matrix.traffic, verdicts, strict=True) if verdict.reaches}
 
 
-def _through_nat(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iterator[TrafficChange]:
+def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iterator[TrafficChange]:
     before, after = _nat_paths(old, kinds), _nat_paths(new, kinds)
     for gained, topology, paths, others in ((False, old, before, after), (True, new, after, before)):
         for path, allowed in paths.items():
@@ -136,13 +139,13 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
         return paths
-    for way in outside_ways(topology):
+    for way in find_nat_paths(topology):
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # `outside_ways` tries only a few ports. The ACLs are removed for this call, because it would otherwise
+    # `find_nat_paths` tries only a few ports. The ACLs are removed for this call, because it would otherwise
     # omit the paths that the ACLs allow only for other ports.
-    for way in outside_ways(topology.model_copy(update={"acls": {}})):
+    for way in find_nat_paths(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:
             peer = rulings.bits(4, int(IPv4Address(way.peer)))
@@ -155,7 +158,7 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
     return paths
 
 
-def _merged(changes: Iterable[TrafficChange]) -> Iterable[TrafficChange]:
+def _merge_changes(changes: Iterable[TrafficChange]) -> Iterable[TrafficChange]:
     """Merge the changes to the same traffic between the same networks, and sum their endpoint pair counts."""
     merged: dict[object, TrafficChange] = {}
     for change in changes:

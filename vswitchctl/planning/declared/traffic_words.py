@@ -6,7 +6,13 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.queries.traffic_classes import PORT_MAX, WITH_PORTS, Span, Traffic, kinds_of_traffic
+from vswitchctl.topology.queries.traffic_classes import (
+    PORT_MAX,
+    PROTOCOLS_WITH_PORTS,
+    Span,
+    Traffic,
+    list_traffic_classes,
+)
 
 OTHER_PROTOCOLS: Final = "other protocols"
 UNNAMED_PROTOCOL: Final = -1
@@ -17,7 +23,7 @@ ALL_PORTS: Final[Span] = (0, PORT_MAX)
 
 def all_kinds_of_traffic(old: Topology, new: Topology) -> tuple[Traffic, ...]:
     """Return the traffic classes that the ACL rules distinguish, plus classes for all other IP protocols."""
-    kinds = kinds_of_traffic(old, new)
+    kinds = list_traffic_classes(old, new)
     versions = sorted({kind.version for kind in kinds} - {0})
     return (*kinds, *(Traffic(OTHER_PROTOCOLS, version, UNNAMED_PROTOCOL) for version in versions))
 
@@ -48,8 +54,8 @@ def _version_words(kinds: Sequence[Traffic], chosen: Collection[Traffic]) -> str
 
 def _protocol_words(kinds: Sequence[Traffic]) -> str:
     words = [kind.name for kind in kinds if not kind.ports]
-    for name, protocol in WITH_PORTS.items():
-        spans = _joined(span for kind in kinds if kind.protocol == protocol for span in kind.ports)
+    for name, protocol in PROTOCOLS_WITH_PORTS.items():
+        spans = _merge_port_ranges(span for kind in kinds if kind.protocol == protocol for span in kind.ports)
         if spans == [ALL_PORTS]:
             words.append(name)
         elif spans:
@@ -58,7 +64,7 @@ def _protocol_words(kinds: Sequence[Traffic]) -> str:
     return ", ".join(words)
 
 
-def _joined(spans: Iterable[Span]) -> list[Span]:
+def _merge_port_ranges(spans: Iterable[Span]) -> list[Span]:
     """Sort ranges of ports, and join adjacent ranges."""
     joined: list[Span] = []
     for first, last in sorted(spans):

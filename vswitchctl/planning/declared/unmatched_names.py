@@ -52,7 +52,7 @@ def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator
     joined = {reference.name: reference for reference in references if reference.member is not None}
     paths_by_text = defaultdict[str, list[str]](list)
     for path in dict.fromkeys(path for reference in joined.values() for path in reference.used_by):
-        for text in _texts_at(stored.declared, path):
+        for text in _references_at(stored.declared, path):
             name = parse_reference(text)
             is_nic = name is not None and name.mac and f"{name.network}/{name.domain_name}" in joined
             if is_nic and not named_ends(stored.topology, text):
@@ -61,7 +61,7 @@ def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator
         yield UnmatchedName(name=text, used_by=_uses(stored, paths))
 
 
-def _texts_at(document: Topology, path: str) -> Sequence[str]:
+def _references_at(document: Topology, path: str) -> Sequence[str]:
     """Return the endpoint references in the group, ACL rule or NAT entry at `path`, without port numbers."""
     section, name, *place = path.split("/")
     if section == "groups":

@@ -44,62 +44,62 @@ _NUMBER_OF: Final[Mapping[str, Callable[[str], int]]] = {
 _PLAIN_TEXT: Final = re.compile(r"[A-Za-z0-9_.:/-]+")
 
 
-def meaning(value: Any, key: str = "") -> Hashable:
+def normalize_value(value: Any, key: str = "") -> Hashable:
     """Normalize the value of `key`, so that different spellings of the same value compare equal."""
     if isinstance(value, RateBothWays | BurstBothWays):
         return tuple(text and burst_bits(text) for _, text in value)
     if isinstance(value, BaseModel):
-        return tuple((name, meaning(item, name)) for name, item in value.__dict__.items())
+        return tuple((name, normalize_value(item, name)) for name, item in value.__dict__.items())
     if isinstance(value, dict):
-        return frozenset((name, meaning(item)) for name, item in value.items())
+        return frozenset((name, normalize_value(item)) for name, item in value.items())
     if isinstance(value, tuple):
-        return _list_meaning(value, key)
+        return _normalize_list(value, key)
     scalar: Hashable = _NUMBER_OF[key](value) if key in _NUMBER_OF and isinstance(value, str) else value
     return scalar
 
 
-def _list_meaning(items: tuple[Any, ...], key: str) -> Hashable:
+def _normalize_list(items: tuple[Any, ...], key: str) -> Hashable:
     if key in UNORDERED_KEYS:
-        return frozenset(Counter(meaning(item, key) for item in items).items())
+        return frozenset(Counter(normalize_value(item, key) for item in items).items())
     if key == "ip":  # The first address of each IP version is the source address of the interface.
         return tuple(sorted(items, key=lambda address: ":" in address))
-    return tuple(map(meaning, items))
+    return tuple(map(normalize_value, items))
 
 
-def written(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Return a value in the flow style of YAML, without the keys that have their default value."""
     if isinstance(value, str) and _PLAIN_TEXT.fullmatch(value):
         return value
     if isinstance(value, tuple):
-        return f"[{', '.join(map(written, value))}]"
+        return f"[{', '.join(map(format_value, value))}]"
     if isinstance(value, dict):
-        return _mapping({name: written(item) for name, item in value.items()})
+        return _format_mapping({name: format_value(item) for name, item in value.items()})
     if isinstance(value, BaseModel):
-        return _written_object(value)
+        return _format_object(value)
     return json.dumps(value, ensure_ascii=False)
 
 
-def _written_object(model: BaseModel) -> str:
+def _format_object(model: BaseModel) -> str:
     """Format a model object as YAML, using the topology file's short form if the object has one."""
     if isinstance(model, Peer) and (model.cidr or not model.named):
         return model.cidr or "any"
     if isinstance(model, BothWays) and model.way(True) == model.way(False):
-        return written(model.way(True))
-    keys = written_keys(model)
-    return "true" if not keys and isinstance(model, Dhcp | Log) else _mapping(keys)
+        return format_value(model.way(True))
+    keys = format_fields(model)
+    return "true" if not keys and isinstance(model, Dhcp | Log) else _format_mapping(keys)
 
 
-def written_keys(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
+def format_fields(model: BaseModel, skipped: Collection[str] = ()) -> dict[str, str]:
     """Format each field of a model object as YAML, omitting `skipped` fields and default values."""
     defaults = _defaults(type(model))
     keys = {
-        key: written(value)
+        key: format_value(value)
         for key, value in model.__dict__.items()
         if key not in skipped
         and (key not in defaults or not (value is defaults[key] or value == defaults[key]))
     }
     if isinstance(model, Interface) and keys.pop("chosen", None) is not None:
-        keys["ip"] = _written_addresses(model)
+        keys["ip"] = _format_addresses(model)
     return keys
 
 
@@ -108,16 +108,17 @@ def field_changes(old: BaseModel, new: BaseModel, skipped: Collection[str] = ())
     if isinstance(old, Interface) and isinstance(new, Interface):
         skipped = {*skipped, "ip", "chosen"}
         if any(
-            meaning(getattr(old, key), key) != meaning(getattr(new, key), key) for key in ("ip", "chosen")
+            normalize_value(getattr(old, key), key) != normalize_value(getattr(new, key), key)
+            for key in ("ip", "chosen")
         ):
-            yield FieldChange(key="ip", old=_written_addresses(old), new=_written_addresses(new))
+            yield FieldChange(key="ip", old=_format_addresses(old), new=_format_addresses(new))
     for key in type(new).model_fields:
         if key not in skipped:
             yield from _value_changes(key, getattr(old, key), getattr(new, key))
 
 
 def _value_changes(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
-    if old is new or meaning(old, key) == meaning(new, key):
+    if old is new or normalize_value(old, key) == normalize_value(new, key):
         return
     if isinstance(old, BaseModel) and type(old) is type(new) and not isinstance(old, Peer | BothWays):
         for change in field_changes(old, new):
@@ -126,10 +127,12 @@ def _value_changes(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
         for name in {**old, **new}:
             yield from _value_changes(f"{key}.{name}", old.get(name), new.get(name))
     elif key in UNORDERED_KEYS and _is_long_list(old, new):
-        yield FieldChange(key=key, old=_written_difference(old, new), new=_written_difference(new, old))
+        yield FieldChange(key=key, old=_format_difference(old, new), new=_format_difference(new, old))
     else:
         yield FieldChange(
-            key=key, old=None if old is None else written(old), new=None if new is None else written(new)
+            key=key,
+            old=None if old is None else format_value(old),
+            new=None if new is None else format_value(new),
         )
 
 
@@ -137,22 +140,22 @@ def _is_long_list(old: Any, new: Any) -> bool:
     return isinstance(old, tuple) and isinstance(new, tuple) and min(len(old), len(new)) > MAX_LIST_ITEMS
 
 
-def _written_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
+def _format_difference(items: tuple[Any, ...], others: tuple[Any, ...]) -> str:
     """Format the `items` that are not in `others`, followed by the number of unchanged items."""
-    texts = list((Counter(map(written, items)) - Counter(map(written, others))).elements())
+    texts = list((Counter(map(format_value, items)) - Counter(map(format_value, others))).elements())
     unchanged = len(items) - len(texts)
     return f"[{', '.join([*texts, f'({unchanged} unchanged)'] if unchanged else texts)}]"
 
 
-def _written_addresses(interface: Interface) -> str:
+def _format_addresses(interface: Interface) -> str:
     """Format the IP addresses of an interface. Automatically assigned addresses appear as 'auto (...)'."""
     if interface.chosen is None:
-        return written(interface.ip)
+        return format_value(interface.ip)
     automatic = f"auto ({', '.join(interface.chosen)})" if interface.chosen else "auto"
     return f"[{', '.join((*interface.declared_ip, automatic))}]" if interface.declared_ip else automatic
 
 
-def _mapping(texts: Mapping[str, str]) -> str:
+def _format_mapping(texts: Mapping[str, str]) -> str:
     return "{" + ", ".join(f"{key}: {text}" for key, text in texts.items()) + "}"
 
 

@@ -18,8 +18,8 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import IntentStore, Ovs
-from vswitchctl.reconcile.remote.known import Parts
-from vswitchctl.reconcile.remote.switches import NoKernel, Unreported
+from vswitchctl.reconcile.remote.known import BridgesByTopology
+from vswitchctl.reconcile.remote.switches import NoKernel, ReadOnlyIntentStore
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
 from vswitchctl.time_scale import scaled
 
@@ -29,7 +29,7 @@ QUERY_TIMEOUT = scaled(2.0)
 LIMITS = Limits(turn=QUERY_TIMEOUT, silence=scaled(5.0), whole=scaled(120.0), octets=256 * 2**20)
 """These limits allow for a reply with a million flows, which is 200 MB and takes about ten seconds."""
 
-SLOW_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
+REMOTE_HANG_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
 """The loop of a remote switch counts as hanging after this many seconds without progress.
 
 The value exceeds the reply timeout, so that a slow switch causes a timeout error instead of a hang.
@@ -43,7 +43,7 @@ class SwitchConnections:
         self,
         place: str,
         switch: RemoteSwitch,
-        of: Parts,
+        of: BridgesByTopology,
         intents: IntentStore,
         apps: Sequence[App],
         directory: Path,
@@ -53,11 +53,11 @@ class SwitchConnections:
 
         `openflow` creates the OpenFlow driver from the transports to the bridges and a change callback.
         """
-        self._doors = RemoteTransports(switch.sessions, directory)
+        self._transports = RemoteTransports(switch.sessions, directory)
         self._ports: NamedPorts | None = None
         self._ovsdb: OvsdbDriver | None = None
         ovs: Ovs
-        create_driver = partial(openflow, self._doors, self._mark, limits=LIMITS)
+        create_driver = partial(openflow, self._transports, self._mark, limits=LIMITS)
         if switch.ovsdb:
             self._openflow = create_driver()
             ovs = self._ovsdb = OvsdbDriver(
@@ -65,17 +65,19 @@ class SwitchConnections:
             )
         else:
             self._openflow = create_driver(on_ports=self._mark)
-            ovs = self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridges(switch, of))
+            ovs = self._ports = NamedPorts(self._openflow, tuple(switch.sessions), _bridge_specs(switch, of))
             self._openflow.keep(switch.sessions)
         system_datapath = self._ovsdb.system_datapath if self._ovsdb is not None else lambda: False
         state = HostState(
-            NoKernel(), ovs, Compiler(apps), system_datapath, host=place, hang_timeout=SLOW_TIMEOUT
+            NoKernel(), ovs, Compiler(apps), system_datapath, host=place, hang_timeout=REMOTE_HANG_TIMEOUT
         )
-        self.loop = Loop(Unreported(intents.read), state, self._openflow, query_timeout=QUERY_TIMEOUT)
+        self.loop = Loop(
+            ReadOnlyIntentStore(intents.read), state, self._openflow, query_timeout=QUERY_TIMEOUT
+        )
 
     def reach(self, switch: RemoteSwitch) -> None:
         """Update the list of the remote switch's bridges and their OpenFlow addresses."""
-        self._doors.sessions = switch.sessions
+        self._transports.sessions = switch.sessions
         if self._ports is not None:
             self._ports.bridges = tuple(switch.sessions)
             self._openflow.keep(switch.sessions)
@@ -98,7 +100,7 @@ class SwitchConnections:
             loop.mark(bridge)
 
 
-def _bridges(switch: RemoteSwitch, of: Parts) -> dict[str, OvsBridgeSpec]:
+def _bridge_specs(switch: RemoteSwitch, of: BridgesByTopology) -> dict[str, OvsBridgeSpec]:
     """Build the specifications of a remote switch's bridges from the topologies that own them."""
     owners = {owner.entity.removeprefix("nodes/"): owner for owners in of.values() for owner in owners}
     return {

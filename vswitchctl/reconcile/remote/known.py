@@ -16,7 +16,7 @@ from vswitchctl.pki.private_file import write_private
 
 LOG = logging.getLogger(__name__)
 
-Parts = dict[str, frozenset[Owner]]
+BridgesByTopology = dict[str, frozenset[Owner]]
 """Maps each topology to its bridges on a remote switch, until the topology is fully removed there."""
 
 
@@ -29,12 +29,12 @@ class KnownSwitches:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def read(self) -> dict[str, tuple[RemoteSwitch, Parts]]:
+    def read(self) -> dict[str, tuple[RemoteSwitch, BridgesByTopology]]:
         """Return the recorded switches, or an empty mapping if the file is missing or damaged."""
         try:
             content = json.loads(self._path.read_text(encoding="utf-8"))
             return {
-                place: (RemoteSwitch(*entry["switch"]), _parts(entry["of"]))
+                place: (RemoteSwitch(*entry["switch"]), _parse_bridge_owners(entry["of"]))
                 for place, entry in content.items()
             }
         except FileNotFoundError:
@@ -50,7 +50,7 @@ class KnownSwitches:
             )
             return {}
 
-    def write(self, switches: Mapping[str, tuple[RemoteSwitch, Parts]]) -> None:
+    def write(self, switches: Mapping[str, tuple[RemoteSwitch, BridgesByTopology]]) -> None:
         """Save the list of remote switches, and only log a warning if writing fails.
 
         Without the file, a deleted topology may leave resources behind on an unreachable switch.
@@ -68,7 +68,7 @@ class KnownSwitches:
             LOG.warning("cannot write the list of remote switches to the file %s: %s", self._path, error)
 
 
-def _parts(of: Mapping[str, list[str]]) -> Parts:
+def _parse_bridge_owners(of: Mapping[str, list[str]]) -> BridgesByTopology:
     return {
         name: frozenset(owner for text in texts if (owner := parse_owner(text)) is not None)
         for name, texts in of.items()

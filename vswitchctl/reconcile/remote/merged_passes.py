@@ -10,7 +10,7 @@ from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridg
 from vswitchctl.reconcile.passes import Outcome, Pass
 
 
-def both(here: Outcome | None, there: Outcome) -> Outcome:
+def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
     """Merge a topology's outcome on a remote switch (`there`) into its outcome so far (`here`)."""
     if here is None:
         return there
@@ -25,17 +25,17 @@ def both(here: Outcome | None, there: Outcome) -> Outcome:
     )
 
 
-def confined(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
+def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
     """Return the last reconcile pass of a remote switch, restricted to the declared bridges.
 
     If the switch has never replied, the desired bridges are taken from `declared`.
     """
     owned = {**declared, **last.desired.ovs.bridges}
     desired = replace(last.desired, ovs=OvsState(owned, last.desired.ovs.ports))
-    return replace(last, desired=desired, ovs=None if last.ovs is None else _only(last.ovs, owned))
+    return replace(last, desired=desired, ovs=None if last.ovs is None else _select_bridges(last.ovs, owned))
 
 
-def _only(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
+def _select_bridges(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
     """Return the observed state of Open vSwitch, restricted to `bridges` and their ports."""
     owned = OvsState(
         {name: spec for name, spec in there.owned.bridges.items() if name in bridges},
@@ -46,7 +46,7 @@ def _only(there: ObservedOvs, bridges: Collection[str]) -> ObservedOvs:
     return replace(there, owned=owned, ofports=ofports, down=down)
 
 
-def united(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
+def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
     """Merge the desired state of the host with the desired states of its remote switches."""
     states = [here, *(remote_pass.desired for remote_pass in passes)]
     return replace(
@@ -68,7 +68,7 @@ def united(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
     )
 
 
-def united_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
+def merge_observed_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
     """Merge the observed bridges and ports of the host and its remote switches.
 
     All other fields, such as the names in use, datapath types and foreign objects, describe only the host.

@@ -25,19 +25,24 @@ from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
 from vswitchctl.reconcile.protocol import Progress
-from vswitchctl.reconcile.remote.known import KnownSwitches, Parts
-from vswitchctl.reconcile.remote.merged_passes import both, confined, united, united_ovs
+from vswitchctl.reconcile.remote.known import BridgesByTopology, KnownSwitches
+from vswitchctl.reconcile.remote.merged_passes import (
+    merge_desired,
+    merge_observed_ovs,
+    merge_outcomes,
+    restrict_to_declared,
+)
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)
 
-REST = 60.0
+RESTART_INTERVAL = 60.0
 """The loop of a remote switch restarts this many seconds after an unexpected exception.
 
 The exception is caught because data from a switch must never terminate the daemon.
 """
 
-STOP_SECONDS = scaled(5.0)
+STOP_TIMEOUT = scaled(5.0)
 """When a loop is stopped, its running pass gets this many seconds before the thread is abandoned."""
 
 
@@ -45,7 +50,7 @@ class NoKernel:
     """A netlink driver stub for remote switches, which reports no devices and rejects all changes."""
 
     def read(self) -> ObservedNetlink:
-        return _NOTHING
+        return _EMPTY_KERNEL_STATE
 
     def qdiscs(self) -> Mapping[str, str]:
         return {}
@@ -75,11 +80,11 @@ class NoKernel:
         ]
 
 
-_NOTHING = ObservedNetlink(NetlinkState(), {}, {}, {})
+_EMPTY_KERNEL_STATE = ObservedNetlink(NetlinkState(), {}, {}, {})
 
 
 @dataclass(frozen=True, slots=True)
-class Unreported:
+class ReadOnlyIntentStore:
     """A read-only intent store for the loop of a remote switch.
 
     The store discards status reports, because the host's loop reports the status of the switch.
@@ -113,7 +118,7 @@ class Connections(Protocol):
         """Close all connections to the switch. This may block for several seconds."""
 
 
-Connect = Callable[[str, RemoteSwitch, Parts], Connections]
+Connect = Callable[[str, RemoteSwitch, BridgesByTopology], Connections]
 """A function of this type creates the connections to a remote switch without blocking.
 
 The arguments are the switch's name, its settings, and the topologies that own resources on the switch.
@@ -132,7 +137,7 @@ class _Remote:
     connections: Connections
     switch: RemoteSwitch
     thread: threading.Thread
-    of: Parts
+    of: BridgesByTopology
     parts: dict[str, Stored] = field(default_factory=dict)
     since: dict[str, int] = field(default_factory=dict)
 
@@ -156,7 +161,7 @@ class _Remote:
         """Stop the switch's loop, close its connections, and wait briefly for the running pass."""
         self.loop.stop()
         self.connections.close()
-        self.thread.join(STOP_SECONDS)
+        self.thread.join(STOP_TIMEOUT)
 
 
 class RemoteSwitches(Watcher):
@@ -171,7 +176,7 @@ class RemoteSwitches(Watcher):
         self._host = host
         self._connect = connect
         self._leftovers = leftovers
-        self._left = dict(leftovers.read())
+        self._saved_switches = dict(leftovers.read())
         self._remotes: dict[str, _Remote] = {}
         self._lock = threading.Lock()
         self._pass_changes: list[PassChanges] = []
@@ -182,18 +187,18 @@ class RemoteSwitches(Watcher):
 
     def follow(self, intent: Intent) -> None:
         """Run a loop for each remote switch that this host manages or must still clean up."""
-        wanted = self._wanted(intent)
-        for place, (switch, bridges) in self._left.items():
-            self._begin(place, switch, bridges)
-        self._left = {}
+        wanted = self._managed_switches(intent)
+        for place, (switch, bridges) in self._saved_switches.items():
+            self._add_switch(place, switch, bridges)
+        self._saved_switches = {}
         for place, (switch, parts) in wanted.items():
-            remote = self._remotes.get(place) or self._begin(place, switch, {})
+            remote = self._remotes.get(place) or self._add_switch(place, switch, {})
             if remote.switch != switch:
                 remote.switch = switch
                 remote.connections.reach(switch)
-            self._turn(place, remote, parts)
+            self._update_topologies(place, remote, parts)
         for place in [place for place in self._remotes if place not in wanted]:
-            self._turn(place, self._remotes[place], {})
+            self._update_topologies(place, self._remotes[place], {})
             if not self._remotes[place].of:
                 threading.Thread(target=self._remotes.pop(place).end, name=f"close-{place}").start()
         for remote in self._each():
@@ -215,22 +220,22 @@ class RemoteSwitches(Watcher):
         outcomes, passes, any_removed = dict(done.outcomes), [], False
         for place, remote in self._remotes.items():
             last = remote.loop.snapshot().last_pass
-            passes.append(confined(last, remote.declared))
+            passes.append(restrict_to_declared(last, remote.declared))
             for name in list(remote.of):
                 outcome = _outcome(place, remote, name, last)
-                outcomes[name] = both(outcomes.get(name), outcome)
+                outcomes[name] = merge_outcomes(outcomes.get(name), outcome)
                 if outcome.gone and outcome.verified:
                     del remote.of[name], remote.since[name]
                     any_removed = True
         if any_removed:
-            self._remember()
+            self._save_switches()
         if pass_changes.found is not None:
-            pass_changes.found = united_ovs(pass_changes.found, passes)
+            pass_changes.found = merge_observed_ovs(pass_changes.found, passes)
         return replace(
             done,
             outcomes=outcomes,
-            desired=united(done.desired, passes),
-            ovs=None if done.ovs is None else united_ovs(done.ovs, passes),
+            desired=merge_desired(done.desired, passes),
+            ovs=None if done.ovs is None else merge_observed_ovs(done.ovs, passes),
             changes=sum(len(entry.changes) + sum(entry.flow_mods.values()) for entry in queued),
         )
 
@@ -271,7 +276,7 @@ class RemoteSwitches(Watcher):
     def _each(self) -> list[_Remote]:
         return list(self._remotes.values())
 
-    def _wanted(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
+    def _managed_switches(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
         """Return each remote switch that this host manages, with the topologies that use the switch.
 
         The result is keyed by switch name. Each switch lists the bridges of all its topologies.
@@ -288,11 +293,11 @@ class RemoteSwitches(Watcher):
 
     def _look(self, name: str, stored: Stored) -> tuple[Stored, Mapping[str, RemoteSwitch]]:
         cached = self._known.get(name)
-        if cached is not None and same(_places(cached[0].topology), _places(stored.topology)):
+        if cached is not None and same(_switch_inputs(cached[0].topology), _switch_inputs(stored.topology)):
             return stored, cached[1]
         return stored, remote_switches(stored.topology)
 
-    def _begin(self, place: str, switch: RemoteSwitch, of: Parts) -> _Remote:
+    def _add_switch(self, place: str, switch: RemoteSwitch, of: BridgesByTopology) -> _Remote:
         """Connect to a remote switch and create the thread for its loop.
 
         `follow` starts the thread later, when the switch's topologies are known.
@@ -304,7 +309,7 @@ class RemoteSwitches(Watcher):
         remote = self._remotes[place] = _Remote(connections, switch, thread, of, since=dict.fromkeys(of, 0))
         return remote
 
-    def _turn(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
+    def _update_topologies(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
         """Record the topologies that use a switch, and wake the switch's loop if they have changed."""
         names = remote.parts.keys() | parts.keys()
         changed = [name for name in names if remote.parts.get(name) is not parts.get(name)]
@@ -313,12 +318,12 @@ class RemoteSwitches(Watcher):
         remote.since |= dict.fromkeys(changed, remote.loop.begun())
         remote.parts = dict(parts)
         old_bridges = dict(remote.of)
-        remote.of |= {name: _bridges(place, parts[name].topology) for name in changed if name in parts}
+        remote.of |= {name: _bridge_owners(place, parts[name].topology) for name in changed if name in parts}
         if old_bridges != remote.of:
-            self._remember()
+            self._save_switches()
         remote.loop.mark()
 
-    def _remember(self) -> None:
+    def _save_switches(self) -> None:
         """Save which topologies have resources on each switch. Call this before changing a switch."""
         self._leftovers.write(
             {place: (remote.switch, remote.of) for place, remote in self._remotes.items() if remote.of}
@@ -338,7 +343,7 @@ class RemoteSwitches(Watcher):
                     "a defect in vswitchctl stopped the reconcile loop of switch %s", place, exc_info=True
                 )
                 loop.give_up(f"internal error in vswitchctl: {type(error).__name__}: {error}")
-            if self._closing.wait(REST):
+            if self._closing.wait(RESTART_INTERVAL):
                 return
 
     # The loops of the remote switches call the following methods in their own threads.
@@ -355,7 +360,7 @@ class RemoteSwitches(Watcher):
         self.on_change()
 
 
-def _bridges(place: str, topology: Topology) -> frozenset[Owner]:
+def _bridge_owners(place: str, topology: Topology) -> frozenset[Owner]:
     sessions = remote_switches(topology)[place].sessions
     return frozenset(Owner(topology.name, f"nodes/{bridge}") for bridge in sessions)
 
@@ -377,6 +382,6 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     return last.outcomes.get(name) or Outcome(generation, verified=True, failures={}, pending={}, gone=True)
 
 
-def _places(topology: Topology) -> tuple[object, ...]:
+def _switch_inputs(topology: Topology) -> tuple[object, ...]:
     """Return the fields of a topology on which the result of `remote_switches` depends."""
     return topology.nodes, topology.hosts

@@ -21,7 +21,7 @@ from typing import Final
 from vswitchctl.errors import Conflict
 from vswitchctl.memo import Latest
 from vswitchctl.model.topology import EndpointNode, Interface, Node, Topology, split_end
-from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool, bare
+from vswitchctl.topology.addresses.pools import NamedAddresses, NetworkPools, SubnetPool, strip_prefix_length
 
 Taken = Mapping[tuple[str, str], str]
 """Maps a network name and an IP address to the MAC address that uses the IP address.
@@ -57,7 +57,7 @@ class NetworkAddresses:
     """Tracks the used IP addresses of one network, and assigns free addresses to new interfaces."""
 
     def __init__(self, topology: Topology, network: str) -> None:
-        self._pools = _pools(topology, [network]).get(network)
+        self._pools = _network_pools(topology, [network]).get(network)
         self._holders = dict[str, object]()
         for end, interface in topology.endpoints().items():
             if interface.network == network:
@@ -66,7 +66,7 @@ class NetworkAddresses:
     def hold(self, holder: object, addresses: Iterable[str]) -> None:
         """Record that `holder` uses the addresses. An address that already has a holder keeps that holder."""
         for text in addresses:
-            self._holders.setdefault(bare(text), holder)
+            self._holders.setdefault(strip_prefix_length(text), holder)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one address in each subnet to `holder`, and return the addresses.
@@ -78,7 +78,7 @@ class NetworkAddresses:
         if self._pools is None:
             return ()
         kept_by_pool = self._pools.group_by_pool(kept)
-        for address in map(bare, kept):
+        for address in map(strip_prefix_length, kept):
             if self._holders.get(address) == holder:
                 del self._holders[address]
         for pool in kept_by_pool:
@@ -91,7 +91,7 @@ class NetworkAddresses:
         return addresses
 
 
-def _any_chosen(nodes: Mapping[str, Node]) -> bool:
+def _has_automatic_interface(nodes: Mapping[str, Node]) -> bool:
     """Check whether any interface of the nodes has `ip: auto`.
 
     This check runs whenever a whole topology is planned or applied, so the code avoids a function call for
@@ -102,7 +102,7 @@ def _any_chosen(nodes: Mapping[str, Node]) -> bool:
     return not chosen <= {None}
 
 
-_any_automatic: Final = Latest(_any_chosen)
+_has_automatic_interface_cached: Final = Latest(_has_automatic_interface)
 """A cached check for whether any interface has `ip: auto`.
 
 The cache helps because many edits of a topology file leave the nodes unchanged.
@@ -124,7 +124,7 @@ def with_chosen_addresses(
     that are in use. An interface keeps an address from `taken` if the MAC addresses match. If `only` names a
     node, only the interfaces of that node get addresses.
     """
-    interfaces = topology.endpoints() if _any_automatic(topology.nodes) else {}
+    interfaces = topology.endpoints() if _has_automatic_interface_cached(topology.nodes) else {}
     automatic = {
         end: interface
         for end, interface in interfaces.items()
@@ -132,8 +132,8 @@ def with_chosen_addresses(
     }
     if not automatic:
         return topology
-    _refuse_too_many(topology, former, automatic)
-    networks = _pools(topology, {interface.network for interface in automatic.values()})
+    _check_address_limit(topology, former, automatic)
+    networks = _network_pools(topology, {interface.network for interface in automatic.values()})
     pools = defaultdict[str, list[SubnetPool]](
         list, {name: network_pools.pools for name, network_pools in networks.items()}
     )
@@ -146,8 +146,10 @@ def with_chosen_addresses(
         else:
             used[network].add(address)
     for end, interface in interfaces.items():
-        used[interface.network].update(map(bare, interface.declared_ip if end in automatic else interface.ip))
-    previous_addresses = _Present(former, topology)
+        used[interface.network].update(
+            map(strip_prefix_length, interface.declared_ip if end in automatic else interface.ip)
+        )
+    previous_addresses = _PreviousAddresses(former, topology)
     unassigned = list[tuple[str, Interface, str, SubnetPool]]()
     chosen = {end: dict[SubnetPool, str]() for end in automatic}
     for end, interface in (item for item in automatic.items() if item[1].network in networks):
@@ -162,7 +164,7 @@ def with_chosen_addresses(
             reused_address = pool.held(mac, previous_by_pool.get(pool, ()), used[interface.network])
             if reused_address:
                 chosen[end][pool] = reused_address
-                used[interface.network].add(bare(reused_address))
+                used[interface.network].add(strip_prefix_length(reused_address))
             else:
                 unassigned.append((end, interface, mac, pool))
     # New addresses are assigned last, so that a new interface cannot get the address of an existing
@@ -172,7 +174,7 @@ def with_chosen_addresses(
             chosen[end][pool] = free_address = pool.free(mac, used[interface.network])
         except Conflict as error:
             raise NoAddressLeft(f"{error.message} for interface '{end}'", error.remedy, end) from error
-        used[interface.network].add(bare(free_address))
+        used[interface.network].add(strip_prefix_length(free_address))
     ordered_addresses = {
         end: [address_by_pool[pool] for pool in pools[interfaces[end].network] if pool in address_by_pool]
         for end, address_by_pool in chosen.items()
@@ -180,7 +182,9 @@ def with_chosen_addresses(
     return _with_addresses(topology, ordered_addresses)
 
 
-def _refuse_too_many(topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]) -> None:
+def _check_address_limit(
+    topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]
+) -> None:
     """Raise NoAddressLeft if this change would assign more addresses than MAX_FURTHER_ADDRESSES allows.
 
     Addresses that an earlier change assigned do not count.
@@ -211,7 +215,9 @@ def _refuse_too_many(topology: Topology, former: Topology | None, automatic: Map
 
 def changed_addresses(topology: Topology, former: Topology | None) -> dict[str, tuple[str, ...]]:
     """Return the new addresses of each `ip: auto` interface whose addresses differ from `former`."""
-    if not _any_automatic(topology.nodes) or (former is not None and former.nodes is topology.nodes):
+    if not _has_automatic_interface_cached(topology.nodes) or (
+        former is not None and former.nodes is topology.nodes
+    ):
         return {}
     former_interfaces = former.endpoints() if former is not None else {}
     return {
@@ -221,7 +227,7 @@ def changed_addresses(topology: Topology, former: Topology | None) -> dict[str, 
     }
 
 
-class _Present:
+class _PreviousAddresses:
     """Looks up the IP addresses that an interface has in the stored topology.
 
     The lookup uses the interface's name first, and falls back to the MAC address.
@@ -257,7 +263,7 @@ class _Present:
         return (*supplied_addresses, *self._by_mac.get((interface.network, mac), ()))
 
 
-def _pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:
+def _network_pools(topology: Topology, networks: Iterable[str]) -> dict[str, NetworkPools]:
     """Return the address pools of the given networks, skipping networks that the topology lacks."""
     named = NamedAddresses(topology)
     return {name: NetworkPools(topology, name, named) for name in networks if name in topology.networks}

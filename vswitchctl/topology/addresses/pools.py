@@ -30,7 +30,7 @@ A host stores the message as the reason why the host refused a NIC.
 """
 
 
-def bare(text: str) -> str:
+def strip_prefix_length(text: str) -> str:
     """Return the address without its prefix length."""
     return text.partition("/")[0]
 
@@ -81,7 +81,7 @@ def _named_in_all_networks(topology: Topology) -> Iterator[Span]:
         if isinstance(node, Namespace):
             yield from (Span.of(route.via) for route in node.routes)
         if isinstance(node, Tun):
-            yield from map(Span.of, map(bare, node.ip))
+            yield from map(Span.of, map(strip_prefix_length, node.ip))
     peers = (rule.peer.cidr for rules in topology.acls.values() for rule in rules)
     grouped = (address for group in topology.groups.values() for address in group.addresses)
     for cidr in chain(peers, grouped):
@@ -101,10 +101,10 @@ class NetworkPools:
 
     def __init__(self, topology: Topology, name: str, named: NamedAddresses) -> None:
         network = topology.networks[name]
-        self._index = SubnetIndex(_outermost(index_subnets(network.subnets)))
+        self._index = SubnetIndex(_outermost_subnets(index_subnets(network.subnets)))
         subnets = [_subnet_span(subnet) for subnet in self._index.subnets]
         servers = (str(service.address) for service in service_addresses(topology, name))
-        edges = chain.from_iterable(map(_edges, self._index.subnets))
+        edges = chain.from_iterable(map(_network_and_broadcast, self._index.subnets))
         blocked = SpanSet((*map(Span.of, (*network.reserved, *network.gateway, *servers)), *edges))
         ranges = self._group_by_subnet(map(Span.of, network.range))
         holes = self._group_by_subnet(named.in_network(name, subnets))
@@ -132,12 +132,12 @@ class NetworkPools:
         """Sort addresses into the pools of their subnets. Addresses outside all subnets are left out."""
         groups: dict[SubnetPool, list[str]] = {}
         for text in addresses:
-            for position in self._index.positions(*Span.of(bare(text))):
+            for position in self._index.positions(*Span.of(strip_prefix_length(text))):
                 groups.setdefault(self.pools[position], []).append(text)
         return groups
 
 
-def _outermost(index: SubnetIndex) -> Iterator[AnyNetwork]:
+def _outermost_subnets(index: SubnetIndex) -> Iterator[AnyNetwork]:
     """Yield the subnets that are not inside another subnet. Validation reports nested subnets separately."""
     for position, subnet in enumerate(index.subnets):
         if list(index.positions(*_subnet_span(subnet))) == [position]:
@@ -168,7 +168,7 @@ class SubnetPool:
 
     def usable_addresses(self) -> list[Span]:
         """Return the whole subnet without its network and broadcast addresses."""
-        return without([_subnet_span(self._subnet)], _edges(self._subnet))
+        return without([_subnet_span(self._subnet)], _network_and_broadcast(self._subnet))
 
     def count_free(self, used: Iterable[Span]) -> int:
         """Return how many addresses the pool can still assign."""
@@ -181,10 +181,10 @@ class SubnetPool:
         addresses of the interface in this subnet.
         """
         network = int(self._subnet.network_address)
-        slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._forms else []
+        slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._uses_slaac else []
         for text in (*slaac_addresses, *kept):
-            if bare(text) not in used:
-                span = Span.of(bare(text))
+            if strip_prefix_length(text) not in used:
+                span = Span.of(strip_prefix_length(text))
                 if not self._blocked.overlapping(span):
                     return self._text(span.first)
         return ""
@@ -201,7 +201,7 @@ class SubnetPool:
         while len(self._next_try) < size:
             if position not in self._next_try:
                 text = self._text(self._free[position])
-                if bare(text) not in used:
+                if strip_prefix_length(text) not in used:
                     self._next_try.update(dict.fromkeys(visited, position))
                     return text
                 self._next_try[position] = (position + 1) % size
@@ -222,7 +222,7 @@ class SubnetPool:
         self._next_try.clear()
 
     @property
-    def _forms(self) -> bool:
+    def _uses_slaac(self) -> bool:
         """Check whether this pool assigns SLAAC addresses, which VMs derive from their MAC addresses."""
         return self._subnet.version == 6 and self._subnet.prefixlen == SLAAC_LENGTH and not self._has_range
 
@@ -237,7 +237,7 @@ def slaac_identifier(mac: str) -> int:
     return (number >> 24 << 40 | 0xFFFE << 24 | number & 0xFFFFFF) ^ 1 << 57
 
 
-def _edges(subnet: AnyNetwork) -> Iterator[Span]:
+def _network_and_broadcast(subnet: AnyNetwork) -> Iterator[Span]:
     """Yield the subnet's network address and, for IPv4, its broadcast address.
 
     Yield nothing for a subnet of one or two addresses, such as a /31 or a /127 (RFC 3021, RFC 6164).

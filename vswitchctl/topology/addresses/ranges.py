@@ -22,14 +22,14 @@ class Span(NamedTuple):
     @staticmethod
     def of(text: str) -> Span:
         """Parse an address range, a single address or a subnet into a Span."""
-        return _span(text)
+        return _parse_span(text)
 
     def covers(self, other: Span) -> bool:
         return self.version == other.version and self.first <= other.first and other.last <= self.last
 
 
 @lru_cache(maxsize=4096)
-def _span(text: str) -> Span:
+def _parse_span(text: str) -> Span:
     if "/" in text:
         subnet = ip_network(text, strict=False)
         return Span(subnet.version, int(subnet.network_address), int(subnet.broadcast_address))

@@ -10,11 +10,11 @@ from itertools import pairwise
 from vswitchctl.model.document.spellings import as_numbers
 from vswitchctl.model.topology import Namespace, split_end
 from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnets
-from vswitchctl.topology.checks.subject import Issue, Placed, Subject
+from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.nearest import list_some
-from vswitchctl.topology.queries.routing import lone_gateways, routed_subnets
+from vswitchctl.topology.queries.routing import find_off_prefix_gateways, routed_subnets
 
 IPV6_MIN_MTU = 1280
 """The minimum MTU, in bytes, that IPv6 requires of every link (RFC 8200 section 5)."""
@@ -24,7 +24,9 @@ AnyNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 AnyAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
-_SPECIAL = tuple(map(ipaddress.ip_network, ("0.0.0.0/32", "127.0.0.0/8", "224.0.0.0/4", "::/80", "ff00::/8")))
+_SPECIAL_SUBNETS = tuple(
+    map(ipaddress.ip_network, ("0.0.0.0/32", "127.0.0.0/8", "224.0.0.0/4", "::/80", "ff00::/8"))
+)
 """The subnets that cover all unspecified, loopback and multicast addresses.
 
 The subnet ::/80 includes the IPv4-mapped addresses, which Python 3.13 and later can also classify as
@@ -37,7 +39,7 @@ def _network(text: str) -> AnyNetwork:
     return ipaddress.ip_network(text)
 
 
-def _addresses(placed: Placed) -> Iterator[tuple[AnyInterface, Path]]:
+def _addresses(placed: PlacedInterface) -> Iterator[tuple[AnyInterface, Path]]:
     """Yield each IP address of an interface together with the address's path in the document.
 
     The path ends with a list index only if the interface has several addresses.
@@ -48,7 +50,7 @@ def _addresses(placed: Placed) -> Iterator[tuple[AnyInterface, Path]]:
         yield ipaddress.ip_interface(text), path
 
 
-def _subnets(subject: Subject, placed: Placed) -> SubnetIndex:
+def _subnets(subject: Subject, placed: PlacedInterface) -> SubnetIndex:
     network = subject.network(placed.interface.network)
     return index_subnets(network.subnets if network else ())
 
@@ -68,7 +70,7 @@ def bond_hint(end: str, other: str) -> str:
     )
 
 
-def unique_macs(subject: Subject) -> Iterator[Issue]:
+def check_unique_macs(subject: Subject) -> Iterator[Issue]:
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
         mac = subject.topology.endpoint_mac(placed.end)
@@ -81,7 +83,7 @@ def unique_macs(subject: Subject) -> Iterator[Issue]:
         seen.setdefault(key, placed.end)
 
 
-def interface_addresses(subject: Subject) -> Iterator[Issue]:
+def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
     """Check that each IP address is a valid host address, unique in its network and inside a subnet.
 
     One function checks all three conditions, because parsing an address takes longer than checking it.
@@ -114,18 +116,18 @@ def interface_addresses(subject: Subject) -> Iterator[Issue]:
                 )
                 continue
             containing_subnet = subnets.find(ip)
-            yield from _edge_of_subnet(address, containing_subnet or address.network, path)
+            yield from _check_host_address(address, containing_subnet or address.network, path)
             if subnets.subnets and not ip.is_link_local:
-                yield from _outside_subnets(subject, placed, address, path, containing_subnet)
+                yield from _check_address_in_subnet(subject, placed, address, path, containing_subnet)
 
 
 def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
     """Return whether a fast test proves that all addresses are valid host addresses in the subnets.
 
     Each address must lie strictly between the first and the last address of a subnet, and must have the
-    prefix length of that subnet. Only the subnets that `_usual_subnets` returns are considered.
+    prefix length of that subnet. Only the subnets that `_parse_ordinary_subnets` returns are considered.
     """
-    ordinary_subnets = _usual_subnets(subnets)
+    ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
         number, host_bits = as_numbers(text) or (0, 0)
         subnet = 6 if ":" in text else 4, number & ~host_bits, host_bits
@@ -135,7 +137,7 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _usual_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
+def _parse_ordinary_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
     """Return each subnet as a tuple of integers: (IP version, network address, host mask).
 
     Return an empty set if any subnets overlap, or if a subnet overlaps the ranges of unspecified, loopback or
@@ -144,7 +146,7 @@ def _usual_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
     subnets = [_network(text) for text in texts]
     spans = sorted(
         (subnet.version, int(subnet.network_address), int(subnet.hostmask))
-        for subnet in (*subnets, *_SPECIAL)
+        for subnet in (*subnets, *_SPECIAL_SUBNETS)
     )
     if any(a[0] == b[0] and a[1] | a[2] >= b[1] for a, b in pairwise(spans)):
         return frozenset()
@@ -153,7 +155,7 @@ def _usual_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
     )
 
 
-def subnets_disjoint(subject: Subject) -> Iterator[Issue]:
+def check_subnets_disjoint(subject: Subject) -> Iterator[Issue]:
     """Check that the subnets of each tenant do not overlap.
 
     Subnets of different tenants may overlap, because tenants are isolated from each other.
@@ -172,10 +174,12 @@ def subnets_disjoint(subject: Subject) -> Iterator[Issue]:
                 widest = span
                 continue
             earlier, later = sorted((widest, span), key=lambda entry: (order[entry[2]], entry[3]))
-            yield _overlap(subject, tenant, earlier[2:], later[2:])
+            yield _build_overlap_issue(subject, tenant, earlier[2:], later[2:])
 
 
-def _overlap(subject: Subject, tenant: str, earlier: tuple[str, int], later: tuple[str, int]) -> Issue:
+def _build_overlap_issue(
+    subject: Subject, tenant: str, earlier: tuple[str, int], later: tuple[str, int]
+) -> Issue:
     networks = subject.topology.networks
     subnet, overlapped = (
         networks[later[0]].subnets[later[1]],
@@ -192,7 +196,7 @@ def _overlap(subject: Subject, tenant: str, earlier: tuple[str, int], later: tup
     )
 
 
-def subnets_usable(subject: Subject) -> Iterator[Issue]:
+def check_subnets_unicast(subject: Subject) -> Iterator[Issue]:
     for name, network in subject.topology.networks.items():
         for number, text in enumerate(network.subnets):
             subnet = _network(text)
@@ -209,7 +213,7 @@ def _is_special(ip: AnyAddress) -> bool:
     return ip.is_multicast or ip.is_unspecified or ip.is_loopback
 
 
-def _edge_of_subnet(address: AnyInterface, subnet: AnyNetwork, path: Path) -> Iterator[Issue]:
+def _check_host_address(address: AnyInterface, subnet: AnyNetwork, path: Path) -> Iterator[Issue]:
     """Report an address that is the network address or the IPv4 broadcast address of its subnet.
 
     RFC 1122 section 3.2.1.3 reserves both addresses in IPv4, but a /31 subnet is exempt (RFC 3021). In IPv6,
@@ -225,8 +229,8 @@ def _edge_of_subnet(address: AnyInterface, subnet: AnyNetwork, path: Path) -> It
         yield Issue(path, message, f"choose a host address, for example {subnet.network_address + 1}")
 
 
-def _outside_subnets(
-    subject: Subject, placed: Placed, address: AnyInterface, path: Path, around: AnyNetwork | None
+def _check_address_in_subnet(
+    subject: Subject, placed: PlacedInterface, address: AnyInterface, path: Path, around: AnyNetwork | None
 ) -> Iterator[Issue]:
     """Report an address that is outside its network's subnets or has an unsuitable prefix length.
 
@@ -252,7 +256,7 @@ def _outside_subnets(
         yield Issue(path, message, f"write {address.ip}/{around.prefixlen}", "warning")
 
 
-def _is_cut_off(subject: Subject, placed: Placed, subnet: AnyNetwork) -> bool:
+def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -> bool:
     """Return whether a namespace's interface cannot reach any other address in the subnet.
 
     The interface is cut off if the subnet has no gateway, and the interface has only /32 or /128 addresses in
@@ -277,12 +281,12 @@ def _on_link_versions(addresses: tuple[str, ...]) -> frozenset[int]:
 def routes(subject: Subject) -> Iterator[Issue]:
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Namespace) and node.routes:
-            yield from _routes_of(
-                name, node, {gateway for _, gateway in lone_gateways(subject.topology, node)}
+            yield from _check_namespace_routes(
+                name, node, {gateway for _, gateway in find_off_prefix_gateways(subject.topology, node)}
             )
 
 
-def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
+def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
     """Check that the routes of a namespace have unique destinations and usable next hops.
 
     `gateways` contains the gateways that are directly reachable although they are outside the prefixes of the
@@ -333,11 +337,11 @@ def _routes_of(name: str, node: Namespace, gateways: Collection[str]) -> Iterato
             yield Issue(
                 (*path, "via"),
                 f"next hop {route.via} is not in the subnet of any interface of namespace '{name}'",
-                _reachable(addresses, via.version),
+                _suggest_next_hop(addresses, via.version),
             )
 
 
-def _reachable(own: list[AnyInterface], version: int) -> str:
+def _suggest_next_hop(own: list[AnyInterface], version: int) -> str:
     subnets = [address.network for address in own if address.version == version]
     return (
         f"choose a next hop in one of these subnets: {list_some(subnets)}"
@@ -346,7 +350,7 @@ def _reachable(own: list[AnyInterface], version: int) -> str:
     )
 
 
-def mtus(subject: Subject) -> Iterator[Issue]:
+def check_mtus(subject: Subject) -> Iterator[Issue]:
     path_mtus = network_mtus(subject.topology) if not subject.lacks("hosts") else {}
     for placed in subject.interfaces:
         name, mtu = placed.interface.network, placed.interface.mtu
@@ -375,7 +379,7 @@ def mtus(subject: Subject) -> Iterator[Issue]:
             yield Issue(path, message, "use the same MTU for all interfaces of a network", "warning")
 
 
-def ipv6_mtus(subject: Subject) -> Iterator[Issue]:
+def check_ipv6_mtus(subject: Subject) -> Iterator[Issue]:
     """Check that networks and interfaces with IPv6 addresses have an MTU of at least 1280.
 
     With a smaller MTU, the kernel disables IPv6 on the device and removes the device's IPv6 addresses.

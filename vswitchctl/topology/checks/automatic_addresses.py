@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vswitchctl.model.topology import LinuxBridge, Topology, Uplink, split_end
-from vswitchctl.topology.addresses.pools import bare
+from vswitchctl.topology.addresses.pools import strip_prefix_length
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
@@ -13,7 +13,7 @@ from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import router_of
 
 
-def ranges(subject: Subject) -> Iterator[Issue]:
+def check_ranges(subject: Subject) -> Iterator[Issue]:
     """Check that the addresses under a network's keys `range` and `reserved` are in its subnets."""
     for name, network in subject.topology.networks.items():
         for key, texts in (("range", network.range), ("reserved", network.reserved)):
@@ -28,7 +28,7 @@ def ranges(subject: Subject) -> Iterator[Issue]:
                     )
 
 
-def choosable(subject: Subject) -> Iterator[Issue]:
+def check_subnet_available(subject: Subject) -> Iterator[Issue]:
     """Check that each interface with `ip: auto` is in a network that has a subnet."""
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)
@@ -56,7 +56,7 @@ def physical_networks(topology: Topology) -> set[str]:
     return names
 
 
-def clear_of_machines(subject: Subject) -> Iterator[Issue]:
+def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
     """Warn if automatic IPv4 addresses may collide with the addresses of devices on a physical LAN.
 
     The warning applies to each subnet in which neither `range` nor `reserved` limits the assignment.
@@ -82,14 +82,14 @@ def clear_of_machines(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def taken_over(topology: Topology, known: Topology) -> Iterator[Issue]:
+def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Iterator[Issue]:
     """Report each declared address that is already assigned automatically to another interface.
 
     `known` is the stored version of the topology. An address is accepted if the network now lists it under
     `reserved`, because the other interface then gets a new address.
     """
     holders = {
-        (interface.network, bare(text)): end
+        (interface.network, strip_prefix_length(text)): end
         for end, interface in known.endpoints().items()
         for text in interface.chosen or ()
     }
@@ -97,17 +97,22 @@ def taken_over(topology: Topology, known: Topology) -> Iterator[Issue]:
     reserved = {name: SpanSet(map(Span.of, network.reserved)) for name, network in networks}
     for end, interface in topology.endpoints().items() if holders else ():
         for text in interface.declared_ip:
-            holder = holders.get((interface.network, bare(text)), end)
+            holder = holders.get((interface.network, strip_prefix_length(text)), end)
             holder_interface = topology.interface(holder)
             if (
                 holder == end
                 or holder_interface is None
                 or holder_interface.chosen is None
-                or reserved.get(interface.network, SpanSet(())).overlapping(Span.of(bare(text)))
+                or reserved.get(interface.network, SpanSet(())).overlapping(
+                    Span.of(strip_prefix_length(text))
+                )
             ):
                 continue
             node, name = split_end(end)
-            message = f"address {bare(text)} is already assigned automatically to endpoint '{holder}'"
+            message = (
+                f"address {strip_prefix_length(text)} is already "
+                f"assigned automatically to endpoint '{holder}'"
+            )
             remedy = (
                 "choose another address. Alternatively, add the conflicting address to the 'reserved' list "
                 f"of network '{interface.network}'. Endpoint '{holder}' then releases the address and gets "

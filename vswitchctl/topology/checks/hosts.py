@@ -12,13 +12,13 @@ from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path
 
 
-def hosts_exist(subject: Subject) -> Iterator[Issue]:
+def check_hosts_exist(subject: Subject) -> Iterator[Issue]:
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Spanning) and node.host is not None:
             yield from subject.unknown("hosts", node.host, ("nodes", name, "host"))
 
 
-def nodes_placed(subject: Subject) -> Iterator[Issue]:
+def check_nodes_have_hosts(subject: Subject) -> Iterator[Issue]:
     if not subject.topology.hosts or subject.lacks("hosts") or subject.lacks("links"):
         return
     node_hosts = placement(subject.topology)
@@ -44,20 +44,24 @@ def nodes_placed(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def links_between_hosts(subject: Subject) -> Iterator[Issue]:
+def check_links_between_hosts(subject: Subject) -> Iterator[Issue]:
     node_hosts = placement(subject.topology)
     for wired in subject.wired:
         overlays = [node for _, node, _ in wired.nodes if isinstance(node, Overlay)]
         if overlays:
-            yield from _to_overlay(wired)
+            yield from _check_overlay_link(wired)
             continue
         host_a, host_b = (node_hosts.get(split_end(end)[0]) for end in wired.link.ends)
         if host_a is None or host_b is None:
             continue
-        yield from _apart(wired, host_a, host_b) if host_a != host_b else _together(wired)
+        yield from (
+            _check_cross_host_link(wired, host_a, host_b)
+            if host_a != host_b
+            else _check_same_host_link(wired)
+        )
 
 
-def _to_overlay(wired: WiredLink) -> Iterator[Issue]:
+def _check_overlay_link(wired: WiredLink) -> Iterator[Issue]:
     for end, node, peer in wired.nodes:
         if not isinstance(node, Bridge | Overlay):
             message = (
@@ -83,7 +87,7 @@ def _to_overlay(wired: WiredLink) -> Iterator[Issue]:
         )
 
 
-def _apart(wired: WiredLink, a: str, b: str) -> Iterator[Issue]:
+def _check_cross_host_link(wired: WiredLink, a: str, b: str) -> Iterator[Issue]:
     first, second = wired.link.ends
     if not (isinstance(wired.a, Bridge) and isinstance(wired.b, Bridge)):
         message = (
@@ -96,7 +100,7 @@ def _apart(wired: WiredLink, a: str, b: str) -> Iterator[Issue]:
         yield Issue((*wired.path, "kind"), message, "remove 'kind', or set 'kind' to 'vxlan' or 'geneve'")
 
 
-def _together(wired: WiredLink) -> Iterator[Issue]:
+def _check_same_host_link(wired: WiredLink) -> Iterator[Issue]:
     if wired.link.kind in UDP_PORTS:
         message = (
             f"a link of kind '{wired.link.kind}' is a tunnel between hosts, but both nodes are on the same "
@@ -111,7 +115,7 @@ def _together(wired: WiredLink) -> Iterator[Issue]:
         )
 
 
-def tunnels_apart(subject: Subject) -> Iterator[Issue]:
+def check_tunnel_conflicts(subject: Subject) -> Iterator[Issue]:
     """Check that the tunnels of a topology do not conflict with each other.
 
     Open vSwitch identifies a tunnel by its type, UDP port and remote address. Two bridges of one host
@@ -143,10 +147,10 @@ def tunnels_apart(subject: Subject) -> Iterator[Issue]:
             )
             where = f"overlay '{end.mesh}'" if end.mesh else "this link"
             yield Issue(path, message, f"set a different UDP port with the key 'port' on {where}")
-    yield from _joined_twice(subject)
+    yield from _check_duplicate_tunnels(subject)
 
 
-def _joined_twice(subject: Subject) -> Iterator[Issue]:
+def _check_duplicate_tunnels(subject: Subject) -> Iterator[Issue]:
     meshes: dict[str, set[str]] = defaultdict(set)
     ends = list(tunnel_ends(subject.topology))
     for end in ends:
@@ -184,10 +188,10 @@ def addresses(subject: Subject) -> Iterator[Issue]:
             message = "a tunnel cannot connect a host with an IPv4 address to a host with an IPv6 address"
             yield Issue((*path, "address"), message, "use the same IP version for the addresses of all hosts")
             return
-        yield from _underlay(host, path)
+        yield from _check_underlay(host, path)
 
 
-def _underlay(host: Host, path: Path) -> Iterator[Issue]:
+def _check_underlay(host: Host, path: Path) -> Iterator[Issue]:
     if host.underlay is not None and "/" not in (host.address or ""):
         message = (
             "the address needs a prefix length, because the address is assigned to underlay device "

@@ -27,13 +27,13 @@ from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some
 
 
-def ends_exist(subject: Subject) -> Iterator[Issue]:
+def check_ends_exist(subject: Subject) -> Iterator[Issue]:
     for number, link in enumerate(subject.topology.links):
         for position, end in enumerate(link.ends):
-            yield from _end(subject, end, ("links", number, "ends", position))
+            yield from _check_link_end(subject, end, ("links", number, "ends", position))
 
 
-def _end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
+def _check_link_end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     nodes = subject.topology.nodes
     name, interface = split_end(end)
     if subject.is_broken("nodes", name) or subject.node_of(end) is not None:
@@ -45,44 +45,46 @@ def _end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     elif not isinstance(node, EndpointNode):
         yield Issue(
             path,
-            f"node '{name}' is {_a(node)}, which has no named interfaces",
+            f"node '{name}' is {_describe_kind_with_article(node)}, which has no named interfaces",
             f"write only the node name: '{name}'",
         )
     elif not node.interfaces:
         yield Issue(
             path,
-            f"{_what(node)} '{name}' has no interfaces",
+            f"{_describe_endpoint_kind(node)} '{name}' has no interfaces",
             "add an interface under the node's 'interfaces' key",
         )
     elif not interface:
         first = next(iter(node.interfaces))
         yield Issue(
             path,
-            f"the link must specify an interface of the {_what(node)} named '{name}'",
+            f"the link must specify an interface of the {_describe_endpoint_kind(node)} named '{name}'",
             f"write '{name}:{first}'",
         )
     else:
         remedy = subject.suggestion(
             interface, node.interfaces, f"use one of the following interfaces of node '{name}':"
         )
-        yield Issue(path, f"{_what(node)} '{name}' has no interface {shown(interface)}", remedy)
+        yield Issue(
+            path, f"{_describe_endpoint_kind(node)} '{name}' has no interface {shown(interface)}", remedy
+        )
 
 
-def _what(node: Namespace | Vm) -> str:
+def _describe_endpoint_kind(node: Namespace | Vm) -> str:
     return "VM" if isinstance(node, Vm) else "namespace"
 
 
-def _a(node: Node) -> str:
+def _describe_kind_with_article(node: Node) -> str:
     words = {"linux-bridge": "a Linux bridge", "uplink": "an uplink", "overlay": "an overlay"}
     return words.get(node.kind, f"a {node.kind}")
 
 
-def kinds_possible(subject: Subject) -> Iterator[Issue]:
+def check_link_kinds(subject: Subject) -> Iterator[Issue]:
     for wired in subject.wired:
-        yield from _possible(wired)
+        yield from _check_link_kind(wired)
 
 
-def _possible(wired: WiredLink) -> Iterator[Issue]:
+def _check_link_kind(wired: WiredLink) -> Iterator[Issue]:
     a, b = wired.a, wired.b
     if wired.link.kind == "vlan":
         return  # `checks/vlan_interfaces.py` checks the links of VLAN interfaces.
@@ -96,14 +98,14 @@ def _possible(wired: WiredLink) -> Iterator[Issue]:
             "link both endpoints to the same bridge",
         )
     elif isinstance(a, Uplink) or isinstance(b, Uplink):
-        yield from _uplink(wired)
+        yield from _check_uplink_link(wired)
     elif isinstance(a, Vm) or isinstance(b, Vm):
-        yield from _vm(wired)
+        yield from _check_vm_link(wired)
     elif wired.link.kind == "patch" and not isinstance(a, Overlay) and not isinstance(b, Overlay):
-        yield from _patch(wired)
+        yield from _check_patch_link(wired)
 
 
-def _uplink(wired: WiredLink) -> Iterator[Issue]:
+def _check_uplink_link(wired: WiredLink) -> Iterator[Issue]:
     for end, node, peer in wired.nodes:
         partner = wired.b if node is wired.a else wired.a
         if isinstance(node, Uplink) and not isinstance(partner, Bridge):
@@ -118,7 +120,7 @@ def _uplink(wired: WiredLink) -> Iterator[Issue]:
         yield Issue((*wired.path, "kind"), message, "remove 'kind' from the link")
 
 
-def _vm(wired: WiredLink) -> Iterator[Issue]:
+def _check_vm_link(wired: WiredLink) -> Iterator[Issue]:
     """Check that a link to a VM sets no `kind`, because a VM always uses a TAP device from libvirt."""
     if wired.link.kind != "auto":
         message = (
@@ -128,7 +130,7 @@ def _vm(wired: WiredLink) -> Iterator[Issue]:
         yield Issue((*wired.path, "kind"), message, "remove 'kind' from the link")
 
 
-def _patch(wired: WiredLink) -> Iterator[Issue]:
+def _check_patch_link(wired: WiredLink) -> Iterator[Issue]:
     path = (*wired.path, "kind")
     for end, node, _ in wired.nodes:
         if not isinstance(node, Bridge):
@@ -146,7 +148,7 @@ def _patch(wired: WiredLink) -> Iterator[Issue]:
         yield Issue(path, message, "set the same 'datapath' on both bridges, or write 'kind: veth'")
 
 
-def no_duplicates(subject: Subject) -> Iterator[Issue]:
+def check_duplicate_links(subject: Subject) -> Iterator[Issue]:
     """Report duplicate links. Two links are duplicates if they connect the same pair of ends."""
     seen: set[str] = set()
     for wired in subject.wired:
@@ -162,7 +164,7 @@ def no_duplicates(subject: Subject) -> Iterator[Issue]:
         seen.add(name)
 
 
-def endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
+def check_endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
     """Check that no interface and no uplink has more than one link.
 
     An interface belongs to a single veth pair, and an uplink is a port of a single bridge.
@@ -196,7 +198,7 @@ def endpoints_linked_once(subject: Subject) -> Iterator[Issue]:
             bridges.setdefault(end, peer)
 
 
-def everything_linked(subject: Subject) -> Iterator[Issue]:
+def check_missing_links(subject: Subject) -> Iterator[Issue]:
     if subject.lacks("links"):
         return
     linked_ends = {end for link in subject.topology.links for end in link.ends}
@@ -217,7 +219,7 @@ def everything_linked(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
+def check_linux_bridge_networks(subject: Subject) -> Iterator[Issue]:
     """Check that the endpoints and Linux bridges that are linked to a Linux bridge share its network.
 
     A Linux bridge of a topology does not handle VLAN tags, so it can carry only one network.
@@ -247,7 +249,7 @@ def linux_bridges_match(subject: Subject) -> Iterator[Issue]:
                 break
 
 
-def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
+def check_linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
     """Report loops that consist only of Linux bridges.
 
     vswitchctl runs Linux bridges without STP, so such a loop would cause an endless broadcast storm.
@@ -277,7 +279,7 @@ def linux_bridge_loops(subject: Subject) -> Iterator[Issue]:
             graph.add_edge(a, b)
 
 
-def networks_whole(subject: Subject) -> Iterator[Issue]:
+def check_networks_connected(subject: Subject) -> Iterator[Issue]:
     """Warn about each network in which some endpoints have no path to each other."""
     if subject.lacks("links") or subject.lacks("nodes") or subject.lacks("networks"):
         return

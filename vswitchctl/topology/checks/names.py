@@ -12,7 +12,7 @@ from vswitchctl.model.topology import Bridge, LinuxBridge, Namespace, Uplink, Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 
-RESERVED: Final = {
+RESERVED_DEVICE_NAMES: Final = {
     "lo": "the name belongs to the loopback device",
     "all": (
         "the kernel reserves this name for the sysctl directory net.*.conf.all, which configures all devices"
@@ -25,7 +25,7 @@ RESERVED: Final = {
     "ovs-system": "Open vSwitch reserves this device name for its own datapath device",
     "ovs-netdev": "Open vSwitch reserves this device name for its own datapath device",
 }
-_OVS_TUNNELS: Final = ("vxlan_sys_", "genev_sys_", "gre_sys", "erspan_sys", "geneve_sys_")
+_OVS_TUNNEL_PREFIXES: Final = ("vxlan_sys_", "genev_sys_", "gre_sys", "erspan_sys", "geneve_sys_")
 """The name prefixes of the devices that Open vSwitch creates for its tunnels.
 
 See lib/dpif-netlink-rtnl.c and lib/netdev-vport.c in the Open vSwitch sources.
@@ -50,9 +50,9 @@ def device_problem(name: str) -> tuple[str, str] | None:
         )
     if name in (".", "..") or re.search(r"[/:\s%]", name):
         return f"{shown(name)} is not a valid device name", "choose a name without '/', ':', '%' or spaces"
-    if name in RESERVED:
-        return f"device name {shown(name)} is reserved: {RESERVED[name]}", "choose another name"
-    if name.startswith(_OVS_TUNNELS):
+    if name in RESERVED_DEVICE_NAMES:
+        return f"device name {shown(name)} is reserved: {RESERVED_DEVICE_NAMES[name]}", "choose another name"
+    if name.startswith(_OVS_TUNNEL_PREFIXES):
         return (
             f"device name {shown(name)} is reserved for the tunnel devices of Open vSwitch",
             "choose another name",
@@ -60,7 +60,7 @@ def device_problem(name: str) -> tuple[str, str] | None:
     return None
 
 
-def device_names(subject: Subject) -> Iterator[Issue]:
+def check_device_names(subject: Subject) -> Iterator[Issue]:
     """Check the device names of bridges, uplinks, underlay devices and namespace interfaces."""
     for name, node in subject.topology.nodes.items():
         problem = None
@@ -84,7 +84,7 @@ def device_names(subject: Subject) -> Iterator[Issue]:
             yield Issue(placed.path, *problem)
 
 
-def uplink_devices(subject: Subject) -> Iterator[Issue]:
+def check_uplink_devices(subject: Subject) -> Iterator[Issue]:
     """Check that each uplink device is used only once on its host, and is not a bridge of the topology."""
     seen: dict[tuple[str | None, str], str] = {}
     node_hosts = placement(subject.topology)
@@ -116,7 +116,7 @@ def uplink_devices(subject: Subject) -> Iterator[Issue]:
             seen.setdefault(host_device, name)
 
 
-def descriptions(subject: Subject) -> Iterator[Issue]:
+def check_descriptions(subject: Subject) -> Iterator[Issue]:
     """Check that descriptions contain no control characters.
 
     Control characters would be printed to the user's terminal, and XML cannot represent them.
@@ -142,10 +142,10 @@ def descriptions(subject: Subject) -> Iterator[Issue]:
         ]
     if topology.expect is not None:
         described.append((("expect",), topology.expect.description))
-    yield from _unprintable(described)
+    yield from _check_printable(described)
 
 
-def policy_descriptions(subject: Subject) -> Iterator[Issue]:
+def check_policy_descriptions(subject: Subject) -> Iterator[Issue]:
     """Check that the descriptions of groups and ACL rules contain no control characters."""
     described: list[tuple[Path, str]] = [
         (("groups", name), group.description) for name, group in subject.groups.items()
@@ -155,10 +155,10 @@ def policy_descriptions(subject: Subject) -> Iterator[Issue]:
         for name, rules in subject.acls.items()
         for number, rule in enumerate(rules)
     ]
-    yield from _unprintable(described)
+    yield from _check_printable(described)
 
 
-def _unprintable(described: Iterable[tuple[Path, str]]) -> Iterator[Issue]:
+def _check_printable(described: Iterable[tuple[Path, str]]) -> Iterator[Issue]:
     for path, text in described:
         match = re.search(_UNPRINTABLE, text)
         if match:

@@ -11,7 +11,7 @@ from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.nearest import list_some
 
 
-def tenants_exist(subject: Subject) -> Iterator[Issue]:
+def check_tenants_exist(subject: Subject) -> Iterator[Issue]:
     for name, network in subject.topology.networks.items():
         yield from subject.unknown("tenants", network.tenant, ("networks", name, "tenant"))
     for name, node in subject.topology.nodes.items():
@@ -19,21 +19,21 @@ def tenants_exist(subject: Subject) -> Iterator[Issue]:
             yield from subject.unknown("tenants", node.tenant, ("nodes", name, "tenant"))
 
 
-def networks_exist(subject: Subject) -> Iterator[Issue]:
+def check_networks_exist(subject: Subject) -> Iterator[Issue]:
     for placed in subject.interfaces:
         yield from subject.unknown("networks", placed.interface.network, (*placed.path, "network"))
     for name, node in subject.topology.nodes.items():
         path: Path = ("nodes", name)
         if isinstance(node, LinuxBridge):
             yield from subject.unknown("networks", node.network, (*path, "network"))
-        elif isinstance(node, Uplink | Lan) and not _as_its_lan(subject, node):
+        elif isinstance(node, Uplink | Lan) and not _has_same_networks_as_lan(subject, node):
             if node.network is not None:
                 yield from subject.unknown("networks", node.network, (*path, "network"))
             for network in node.trunk:
                 yield from subject.unknown("networks", network, (*path, "trunk", network))
 
 
-def _as_its_lan(subject: Subject, node: Uplink | Lan) -> bool:
+def _has_same_networks_as_lan(subject: Subject, node: Uplink | Lan) -> bool:
     """Return whether the node is an uplink with the same `network` and `trunk` as its LAN node.
 
     An error in these keys is then reported only for the LAN, not again for each uplink.
@@ -42,7 +42,7 @@ def _as_its_lan(subject: Subject, node: Uplink | Lan) -> bool:
     return isinstance(lan, Lan) and (lan.network, lan.trunk) == (node.network, node.trunk)
 
 
-def tenants_match(subject: Subject) -> Iterator[Issue]:
+def check_tenants_match(subject: Subject) -> Iterator[Issue]:
     """Check that each namespace and VM uses only its own tenant's networks, so that tenants stay isolated."""
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)
@@ -69,7 +69,7 @@ def _own_networks_remedy(subject: Subject, tenant: str) -> str:
     return f"use a network of tenant '{tenant}'"
 
 
-def vlan_tags(subject: Subject) -> Iterator[Issue]:
+def check_vlan_tags(subject: Subject) -> Iterator[Issue]:
     """Check that each network can have a unique VLAN tag.
 
     On a link between bridges, only the VLAN tag identifies the network of a frame.
@@ -95,7 +95,7 @@ def vlan_tags(subject: Subject) -> Iterator[Issue]:
         )
 
 
-def uplink_networks(subject: Subject) -> Iterator[Issue]:
+def check_uplink_networks(subject: Subject) -> Iterator[Issue]:
     """Check that each uplink carries either one untagged network or a trunk with unique VLAN tags."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink):
@@ -118,7 +118,7 @@ def uplink_networks(subject: Subject) -> Iterator[Issue]:
             seen.setdefault(vlan, network)
 
 
-def expectations(subject: Subject) -> Iterator[Issue]:
+def check_expectations(subject: Subject) -> Iterator[Issue]:
     """Check that each endpoint under `expect.reachable` exists and is listed in only one group."""
     expect = subject.topology.expect
     if expect is None:
@@ -133,7 +133,7 @@ def expectations(subject: Subject) -> Iterator[Issue]:
                 "add endpoints to the group, or remove the group",
             )
         for position, end in enumerate(group):
-            yield from _expected_end(subject, end, (*path, position))
+            yield from _check_expected_endpoint(subject, end, (*path, position))
             if end in seen:
                 message = (
                     f"endpoint {shown(end)} is listed twice in this group"
@@ -150,10 +150,10 @@ def expectations(subject: Subject) -> Iterator[Issue]:
                 )
                 yield Issue((*path, position), message, remedy)
             seen.setdefault(end, number)
-        yield from _one_network(subject, group, path)
+        yield from _check_group_connected(subject, group, path)
 
 
-def _expected_end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
+def _check_expected_endpoint(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     node_name, interface_name = split_end(end)
     if subject.topology.interface(end) is not None or subject.is_broken("nodes", node_name):
         return
@@ -172,7 +172,7 @@ def _expected_end(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     yield Issue(path, f"unknown endpoint {shown(end)}", remedy)
 
 
-def _one_network(subject: Subject, group: tuple[str, ...], path: Path) -> Iterator[Issue]:
+def _check_group_connected(subject: Subject, group: tuple[str, ...], path: Path) -> Iterator[Issue]:
     """Check that endpoints which are expected to reach each other share a network or a router."""
     routers = subject.routers
     networks: dict[str, str] = {}
@@ -198,7 +198,7 @@ def _one_network(subject: Subject, group: tuple[str, ...], path: Path) -> Iterat
         )
 
 
-def endpoints_exist(subject: Subject) -> Iterator[Issue]:
+def check_endpoints_exist(subject: Subject) -> Iterator[Issue]:
     """Check that each key with the model option `refers_to_endpoint` names an existing node or interface."""
     for path, end in endpoint_references(subject.topology):
         node = split_end(end)[0]

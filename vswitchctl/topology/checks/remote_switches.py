@@ -15,10 +15,10 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path
 
 
-def reached(subject: Subject) -> Iterator[Issue]:
+def check_connections(subject: Subject) -> Iterator[Issue]:
     """Check that each remote bridge has a unique OpenFlow address and uses encrypted connections."""
     sessions: dict[str, str] = {}
-    for name, node in _bridges(subject):
+    for name, node in _find_remote_bridges(subject):
         path: Path = ("nodes", name)
         if node.openflow is None:
             key = next((key for key in ("ovsdb", "address") if getattr(node, key)), "unprotected")
@@ -48,14 +48,14 @@ def reached(subject: Subject) -> Iterator[Issue]:
             yield Issue((*path, "openflow"), message, "choose another port")
 
 
-def managed(subject: Subject) -> Iterator[Issue]:
+def check_managing_hosts(subject: Subject) -> Iterator[Issue]:
     """Check that each remote switch is managed by exactly one host.
 
     All bridges of one remote switch must have the same values for `host` and `address`.
     """
     hosts = subject.topology.hosts
     first_bridges: dict[str, tuple[str, Bridge]] = {}
-    for name, node in _bridges(subject):
+    for name, node in _find_remote_bridges(subject):
         path: Path = ("nodes", name)
         if subject.lacks("hosts") or node.switch is None:
             continue
@@ -113,7 +113,7 @@ def links(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def tunnels(subject: Subject) -> Iterator[Issue]:
+def check_remote_tunnels(subject: Subject) -> Iterator[Issue]:
     topology = subject.topology
     switches = remote_switches(topology)
     hosts_by_address = {
@@ -121,7 +121,7 @@ def tunnels(subject: Subject) -> Iterator[Issue]:
     }
     versions = {ip_address(address).version for address in hosts_by_address}
     tunnel_bridges = {end.bridge for end in tunnel_ends(topology)}
-    for name, node in _bridges(subject):
+    for name, node in _find_remote_bridges(subject):
         path: Path = ("nodes", name)
         if node.openflow is None:
             continue
@@ -164,7 +164,7 @@ def tunnels(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def _bridges(subject: Subject) -> Iterator[tuple[str, Bridge]]:
+def _find_remote_bridges(subject: Subject) -> Iterator[tuple[str, Bridge]]:
     """Yield the name and node of each bridge that sets a key which is meant for remote switches."""
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Bridge) and (node.switch or node.address or node.unprotected):

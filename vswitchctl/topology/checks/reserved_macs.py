@@ -11,7 +11,7 @@ from vswitchctl.topology.loading.marked_data import Path
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 
 
-def unused(subject: Subject) -> Iterator[Issue]:
+def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
     """Report each declared MAC address that is reserved in its network."""
     topology = subject.topology
     reserved = ReservedMacs(topology)
@@ -25,10 +25,10 @@ def unused(subject: Subject) -> Iterator[Issue]:
             if use is not None:
                 yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
         if interface.allowed:
-            yield from _allowed_pairs(reserved, interface.network, interface.allowed, placed.path)
+            yield from _check_allowed_pairs(reserved, interface.network, interface.allowed, placed.path)
     for name, network in topology.networks.items():
         for group_name, group in network.portgroups.items():
-            yield from _allowed_pairs(
+            yield from _check_allowed_pairs(
                 reserved, name, group.allowed, ("networks", name, "portgroups", group_name)
             )
     for name, hops in reserved.next_hops.items():
@@ -38,7 +38,7 @@ def unused(subject: Subject) -> Iterator[Issue]:
                 yield _issue(("routers", hop.router, "routes", macs.index(hop.mac), "mac"), hop.mac, use)
 
 
-def _allowed_pairs(
+def _check_allowed_pairs(
     reserved: ReservedMacs, network: str, pairs: Sequence[AllowedPair], path: Path
 ) -> Iterator[Issue]:
     """Report the reserved MAC addresses in the `allowed` list of an interface or a port group.

@@ -27,12 +27,12 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.topology.document import Severity
 from vswitchctl.topology.graph.partitions import Partitions
-from vswitchctl.topology.graph.paths import Wires, wires
+from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.routing import AnyAddress, routers_of
 
-MOST_GUESSES = 200
+MAX_SUGGESTIONS = 200
 """The maximum number of "did you mean" suggestions for one document.
 
 Without this limit, checking a document that is full of unknown names could take minutes.
@@ -70,7 +70,7 @@ class WiredLink(NamedTuple):
         return (first, self.a, second), (second, self.b, first)
 
 
-class Placed(NamedTuple):
+class PlacedInterface(NamedTuple):
     """An interface together with its node, its 'node:interface' name and its path in the document."""
 
     end: str
@@ -86,10 +86,12 @@ class Placed(NamedTuple):
 
 def placed_interfaces(
     nodes: Mapping[str, Node], wanted: Callable[[Namespace | Vm, Interface], bool] = lambda *_: True
-) -> Iterator[Placed]:
+) -> Iterator[PlacedInterface]:
     """Yield each interface of a namespace or VM for which the filter `wanted` returns true."""
     return (
-        Placed(f"{name}:{interface_name}", ("nodes", name, "interfaces", interface_name), node, interface)
+        PlacedInterface(
+            f"{name}:{interface_name}", ("nodes", name, "interfaces", interface_name), node, interface
+        )
         for name, node in nodes.items()
         if isinstance(node, (Namespace, Vm))
         for interface_name, interface in node.interfaces.items()
@@ -130,7 +132,7 @@ class Subject:
 
     def suggestion(self, name: str, known: Collection[str], introduction: str) -> str:
         self._guesses += 1
-        return one_of(name, known, introduction) if self._guesses <= MOST_GUESSES else ""
+        return suggest_name(name, known, introduction) if self._guesses <= MAX_SUGGESTIONS else ""
 
     def unknown(self, section: str, name: str, path: Path) -> Iterator[Issue]:
         """Yield an error if `name` is not declared in the given section of the topology."""
@@ -171,7 +173,7 @@ class Subject:
         }
 
     @cached_property
-    def interfaces(self) -> tuple[Placed, ...]:
+    def interfaces(self) -> tuple[PlacedInterface, ...]:
         return tuple(placed_interfaces(self.topology.nodes))
 
     @cached_property
@@ -185,7 +187,7 @@ class Subject:
         return tuple(wired)
 
     @cached_property
-    def wires(self) -> Wires:
+    def wires(self) -> LinkIndex:
         """Return an index of the topology's links."""
         return wires(self.topology)
 

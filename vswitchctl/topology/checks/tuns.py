@@ -11,7 +11,7 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 
 
-def devices(subject: Subject) -> Iterator[Issue]:
+def check_tun_names(subject: Subject) -> Iterator[Issue]:
     """Check that each TUN device has a valid name that no interface of the same node uses."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Tun):
@@ -25,14 +25,14 @@ def devices(subject: Subject) -> Iterator[Issue]:
             yield Issue(path, message, "give the TUN device another name, for example tun0")
 
 
-def sources(subject: Subject) -> Iterator[Issue]:
+def check_tun_subnets_allowed(subject: Subject) -> Iterator[Issue]:
     """Warn if port security would drop the packets that come from the subnet of a TUN device."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Tun) or not node.interfaces:
             continue
         for text in node.ip:
             subnet = ipaddress.ip_interface(text).network
-            if not any(_passes(interface, subnet) for interface in node.interfaces.values()):
+            if not any(_passes_port_security(interface, subnet) for interface in node.interfaces.values()):
                 first = next(iter(node.interfaces))
                 message = (
                     f"packets from the TUN device of node '{name}' cannot leave the node. Port security "
@@ -45,7 +45,9 @@ def sources(subject: Subject) -> Iterator[Issue]:
                 yield Issue(("nodes", name, "ip"), message, remedy, "warning")
 
 
-def _passes(interface: Interface, subnet: ipaddress.IPv4Network | ipaddress.IPv6Network) -> bool:
+def _passes_port_security(
+    interface: Interface, subnet: ipaddress.IPv4Network | ipaddress.IPv6Network
+) -> bool:
     if not interface.port_security or not interface.ip:
         return True
     allowed = [ipaddress.ip_network(pair.ip) for pair in interface.allowed if pair.ip is not None]

@@ -9,7 +9,7 @@ from vswitchctl.model.topology import VLAN_MAX, VLAN_MIN, Bridge, EndpointNode, 
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 
-def linked(subject: Subject) -> Iterator[Issue]:
+def check_vlan_links(subject: Subject) -> Iterator[Issue]:
     """Check that each VLAN interface is on the same Open vSwitch bridge as its parent interface.
 
     Also report each interface name that contains an invalid VLAN tag.
@@ -54,7 +54,7 @@ def linked(subject: Subject) -> Iterator[Issue]:
             )
 
 
-def no_links_of_their_own(subject: Subject) -> Iterator[Issue]:
+def check_no_separate_links(subject: Subject) -> Iterator[Issue]:
     """Check that no VLAN interface of a VM has a separate link.
 
     A NIC and its VLAN interfaces share one TAP device. A separate link for a VLAN interface would receive all
@@ -71,7 +71,7 @@ def no_links_of_their_own(subject: Subject) -> Iterator[Issue]:
                 )
 
 
-def trunks(subject: Subject) -> Iterator[Issue]:
+def check_trunks(subject: Subject) -> Iterator[Issue]:
     """Check that an interface with `trunk: all` has a declared VLAN tag for each network of its tenant.
 
     The interface's own network needs no tag. A VLAN interface of a VM cannot be a trunk.

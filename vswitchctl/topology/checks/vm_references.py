@@ -35,7 +35,7 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
         yield from _network_issues(subject, name.network, path)
 
 
-def stray_port(name: VmName, path: Path) -> Iterator[Issue]:
+def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
     """Warn if a reference seems to end in a port number. Only a port forward accepts a port number."""
     domain, colon, port = name.domain_name.rpartition(":")
     if colon and port.isdecimal():

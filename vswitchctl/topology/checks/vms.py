@@ -9,7 +9,7 @@ from vswitchctl.model.topology import Vm
 from vswitchctl.topology.checks.subject import Issue, Subject
 
 
-def nics(subject: Subject) -> Iterator[Issue]:
+def check_unique_nics(subject: Subject) -> Iterator[Issue]:
     """Check that each NIC, identified by its libvirt domain and MAC address, is declared only once."""
     seen: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:

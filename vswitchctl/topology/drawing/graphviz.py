@@ -31,24 +31,24 @@ from vswitchctl.topology.drawing.marks import (
     STATUS_MARKS,
     Drawing,
     Status,
-    link_words,
+    format_link_label,
 )
 
 _FONT: Final = "Helvetica,Arial,sans-serif"
 _INK: Final = "#263238"
 _FAINT: Final = "#78909C"
-_NOTES: Final = (
+_LEGEND_TEXT: Final = (
     "Legend: box = Open vSwitch bridge, dashed box = Linux bridge, ellipse = overlay, dashed line = veth, "
     "thick line = part of a loop"
 )
 _ACCESS_INCHES: Final = "1.5"
 _TRUNK_INCHES: Final = "2.1"
-_LARGE: Final = 120
+_MAX_NEATO_NODES: Final = 120
 """The maximum number of nodes for the neato layout engine.
 
 Larger graphs use sfdp, because neato needs 9 s for 275 nodes, while sfdp draws 1,100 nodes in 0.6 s.
 """
-_SECONDS: Final = 60
+_GRAPHVIZ_TIMEOUT: Final = 60
 """The time in seconds that Graphviz may take to render an image."""
 
 
@@ -60,7 +60,7 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
     the status to show next to each node, interface and link.
     """
     drawing = Drawing(topology, status or {})
-    large = len(topology.nodes) > _LARGE
+    large = len(topology.nodes) > _MAX_NEATO_NODES
     layout = "layout=sfdp, splines=line" if large else "layout=neato, mode=major, splines=true"
     lines = [
         f"graph {_quoted(topology.name)} {{",
@@ -68,8 +68,11 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
         f"fontname={_quoted(_FONT)}, labelloc=b, labeljust=l, label=<{_legend(drawing)}>];",
         f'  node [fontname={_quoted(_FONT)}, fontsize=11, penwidth=1.4, margin="0.12,0.07"];',
         f"  edge [fontname={_quoted(_FONT)}, fontsize=9, color={_quoted(_FAINT)}];",
-        *(f"  {_quoted(name)} [{_node(drawing, name, node)}];" for name, node in topology.nodes.items()),
-        *(f"  {line}" for line in _links(drawing)),
+        *(
+            f"  {_quoted(name)} [{_node_attributes(drawing, name, node)}];"
+            for name, node in topology.nodes.items()
+        ),
+        *(f"  {line}" for line in _edge_statements(drawing)),
         "}",
     ]
     return "\n".join(lines) + "\n"
@@ -77,22 +80,22 @@ def to_dot(topology: Topology, status: Status | None = None) -> str:
 
 def to_svg(topology: Topology, status: Status | None = None) -> str:
     """Render the topology as an SVG image. Raise UserError if Graphviz is missing or fails."""
-    return _graphviz(to_dot(topology, status), "svg").decode()
+    return _run_graphviz(to_dot(topology, status), "svg").decode()
 
 
 def to_png(topology: Topology, status: Status | None = None) -> bytes:
     """Render the topology as a PNG image. Raise UserError if Graphviz is missing or fails."""
-    return _graphviz(to_dot(topology, status), "png")
+    return _run_graphviz(to_dot(topology, status), "png")
 
 
-def _graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
+def _run_graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
     dpi = ["-Gdpi=144"] if kind == "png" else []
     try:
         process = subprocess.run(
             ["dot", f"-T{kind}", *dpi],  # noqa: S607 - a program of the distribution, found as the user's PATH says
             input=dot.encode(),
             capture_output=True,
-            timeout=_SECONDS,
+            timeout=_GRAPHVIZ_TIMEOUT,
             check=False,
         )
     except FileNotFoundError as error:
@@ -101,7 +104,8 @@ def _graphviz(dot: str, kind: Literal["svg", "png"]) -> bytes:
     except subprocess.TimeoutExpired as error:
         remedy = "use the DOT output format instead, and render the file with the Graphviz program 'sfdp'"
         raise UserError(
-            f"cannot draw the picture, because Graphviz did not finish within {_SECONDS} seconds", remedy
+            f"cannot draw the picture, because Graphviz did not finish within {_GRAPHVIZ_TIMEOUT} seconds",
+            remedy,
         ) from error
     if process.returncode:
         raise UserError(
@@ -122,67 +126,71 @@ def _tint(colour: str, share: float = 0.12) -> str:
     return "#" + "".join(f"{round(255 + (channel - 255) * share):02X}" for channel in channels)
 
 
-def _attributes(**values: str) -> str:
+def _format_attributes(**values: str) -> str:
     """Format a DOT attribute list. A value that starts with '<' is an HTML-like label and is not quoted."""
     return ", ".join(
         f"{key}={value if value.startswith('<') else _quoted(value)}" for key, value in values.items()
     )
 
 
-def _node(drawing: Drawing, name: str, node: Node) -> str:
+def _node_attributes(drawing: Drawing, name: str, node: Node) -> str:
     colour = drawing.node_colour(node)
-    label = f"<{_label(drawing, name, node)}>"
+    label = f"<{_node_label(drawing, name, node)}>"
     if isinstance(node, Bridge):
-        return _attributes(
+        return _format_attributes(
             shape="box", style="filled", fillcolor="#ECEFF1", color=NEUTRAL, penwidth="2", label=label
         )
     if isinstance(node, Spanning):
-        return _attributes(
+        return _format_attributes(
             shape="ellipse", style="filled,dashed", fillcolor="#ECEFF1", color=NEUTRAL, label=label
         )
     if isinstance(node, LinuxBridge):
-        return _attributes(
+        return _format_attributes(
             shape="box", style="filled,dashed", fillcolor=_tint(colour), color=colour, label=label
         )
     if isinstance(node, Namespace):
-        return _attributes(
+        return _format_attributes(
             shape="box", style="filled,rounded", fillcolor=_tint(colour), color=colour, label=label
         )
     if isinstance(node, Vm):
-        return _attributes(shape="box3d", style="filled", fillcolor=_tint(colour), color=colour, label=label)
-    return _attributes(shape="house", style="filled", fillcolor=_tint(colour), color=colour, label=label)
+        return _format_attributes(
+            shape="box3d", style="filled", fillcolor=_tint(colour), color=colour, label=label
+        )
+    return _format_attributes(
+        shape="house", style="filled", fillcolor=_tint(colour), color=colour, label=label
+    )
 
 
-def _label(drawing: Drawing, name: str, node: Node) -> str:
-    lines = [f"<B>{escape(name)}</B>{_mark(drawing.of(f'nodes/{name}'))}"]
+def _node_label(drawing: Drawing, name: str, node: Node) -> str:
+    lines = [f"<B>{escape(name)}</B>{_format_status(drawing.of(f'nodes/{name}'))}"]
     if isinstance(node, Overlay):
-        lines.append(_small(f"{node.encapsulation} overlay"))
+        lines.append(_in_small_font(f"{node.encapsulation} overlay"))
     elif isinstance(node, Lan):
-        lines.append(_small("physical LAN"))
+        lines.append(_in_small_font("physical LAN"))
     elif node.host:
-        lines.append(_small(f"on {node.host}"))
+        lines.append(_in_small_font(f"on {node.host}"))
     if isinstance(node, Bridge) and node.datapath != "auto":
-        lines.append(_small(node.datapath))
+        lines.append(_in_small_font(node.datapath))
     elif isinstance(node, LinuxBridge):
-        lines.append(_small(f"Linux bridge, {node.network}"))
+        lines.append(_in_small_font(f"Linux bridge, {node.network}"))
     elif isinstance(node, Uplink):
-        lines.append(_small(f"uplink {' + '.join(node.interfaces)}"))
-        lines += [_small(f"{network}: VLAN {vlan}") for network, vlan in node.trunk.items()]
-        lines += [_small(node.network)] if node.network else []
+        lines.append(_in_small_font(f"uplink {' + '.join(node.interfaces)}"))
+        lines += [_in_small_font(f"{network}: VLAN {vlan}") for network, vlan in node.trunk.items()]
+        lines += [_in_small_font(node.network)] if node.network else []
     elif isinstance(node, EndpointNode):
         if isinstance(node, Vm):
-            lines.append(_small(f"VM {node.domain}"))
+            lines.append(_in_small_font(f"VM {node.domain}"))
         elif isinstance(node, Tun):
-            lines.append(_small(" ".join(("TUN", node.device, *node.ip))))
+            lines.append(_in_small_font(" ".join(("TUN", node.device, *node.ip))))
         for interface_name, interface in node.interfaces.items():
             first_address, *other_addresses = interface.ip or ("no address",)
-            mark = _mark(drawing.of(f"interfaces/{name}:{interface_name}"))
-            lines.append(_small(f"{interface_name}  {first_address}") + mark)
-            lines += [_small(address) for address in other_addresses]
+            mark = _format_status(drawing.of(f"interfaces/{name}:{interface_name}"))
+            lines.append(_in_small_font(f"{interface_name}  {first_address}") + mark)
+            lines += [_in_small_font(address) for address in other_addresses]
     return "<BR/>".join(lines)
 
 
-def _small(text: str) -> str:
+def _in_small_font(text: str) -> str:
     """Wrap the text in a FONT element with a small font size.
 
     Return '' for an empty text, because Graphviz rejects empty elements.
@@ -190,7 +198,7 @@ def _small(text: str) -> str:
     return text and f'<FONT POINT-SIZE="9" COLOR="{_INK}">{escape(text)}</FONT>'
 
 
-def _mark(status: str) -> str:
+def _format_status(status: str) -> str:
     if not status:
         return ""
     colour = STATUS_COLOURS.get(status, NEUTRAL)
@@ -198,7 +206,7 @@ def _mark(status: str) -> str:
     return f'<FONT POINT-SIZE="9" COLOR="{colour}">{text}</FONT>'
 
 
-def _links(drawing: Drawing) -> Iterator[str]:
+def _edge_statements(drawing: Drawing) -> Iterator[str]:
     """Yield a DOT edge statement for each link.
 
     The statement names the switch before the endpoint, so that the endpoint is drawn below the switch.
@@ -209,27 +217,34 @@ def _links(drawing: Drawing) -> Iterator[str]:
         if b in switches and a not in switches:
             a, b = b, a
         if a in switches and b in switches:
-            yield f"{_quoted(a)} -- {_quoted(b)} [{_trunk(drawing, link, link_name(link) in loops)}];"
+            yield (
+                f"{_quoted(a)} -- {_quoted(b)} "
+                f"[{_trunk_link_attributes(drawing, link, link_name(link) in loops)}];"
+            )
         elif isinstance(drawing.topology.nodes.get(b), Uplink):
-            yield f"{_quoted(b)} -- {_quoted(a)} [{_access(drawing, link, b)}];"
+            yield f"{_quoted(b)} -- {_quoted(a)} [{_access_link_attributes(drawing, link, b)}];"
         else:
-            yield f"{_quoted(a)} -- {_quoted(b)} [{_access(drawing, link, b)}];"
+            yield f"{_quoted(a)} -- {_quoted(b)} [{_access_link_attributes(drawing, link, b)}];"
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, Uplink) and node.lan in drawing.topology.nodes:
-            line = _attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES)
+            line = _format_attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES)
             yield f"{_quoted(node.lan)} -- {_quoted(name)} [{line}];"
 
 
-def _trunk(drawing: Drawing, link: Link, in_loop: bool) -> str:
+def _trunk_link_attributes(drawing: Drawing, link: Link, in_loop: bool) -> str:
     status = drawing.of(f"links/{link_name(link)}")
     colour = STATUS_COLOURS.get(status, _INK if in_loop else NEUTRAL)
-    label = f"<{_on_white(_small(link_words(link)) + _mark(status))}>" if link_words(link) or status else ""
+    label = (
+        f"<{_with_white_background(_in_small_font(format_link_label(link)) + _format_status(status))}>"
+        if format_link_label(link) or status
+        else ""
+    )
     style = "dashed" if link.kind == "veth" else "solid"
     penwidth = "2.6" if in_loop else "1.6"
-    return _attributes(color=colour, penwidth=penwidth, style=style, len=_TRUNK_INCHES, label=label)
+    return _format_attributes(color=colour, penwidth=penwidth, style=style, len=_TRUNK_INCHES, label=label)
 
 
-def _access(drawing: Drawing, link: Link, node_name: str) -> str:
+def _access_link_attributes(drawing: Drawing, link: Link, node_name: str) -> str:
     """Return the DOT attributes of the link between an endpoint and its switch.
 
     The link has the colour of the endpoint's tenant. If the endpoint has several interfaces, the label shows
@@ -239,12 +254,14 @@ def _access(drawing: Drawing, link: Link, node_name: str) -> str:
     status = drawing.of(f"links/{link_name(link)}")
     interface = next((split_end(end)[1] for end in link.ends if split_end(end)[0] == node_name), "")
     has_several_interfaces = isinstance(node, EndpointNode) and len(node.interfaces) > 1
-    text = _small(interface) if has_several_interfaces else ""
-    label = f"<{_on_white(text + _mark(status))}>" if text or status else ""
-    return _attributes(color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES, label=label)
+    text = _in_small_font(interface) if has_several_interfaces else ""
+    label = f"<{_with_white_background(text + _format_status(status))}>" if text or status else ""
+    return _format_attributes(
+        color=drawing.node_colour(node), penwidth="1.4", len=_ACCESS_INCHES, label=label
+    )
 
 
-def _on_white(text: str) -> str:
+def _with_white_background(text: str) -> str:
     """Give a label a white background, so that the label stays readable on top of a line."""
     return (
         f'<TABLE BORDER="0" CELLPADDING="1" CELLSPACING="0" BGCOLOR="white"><TR><TD>{text}</TD></TR></TABLE>'
@@ -262,8 +279,8 @@ def _legend(drawing: Drawing) -> str:
         ]
         swatch = f'<FONT COLOR="{drawing.tenant_colour(tenant)}" POINT-SIZE="14">\u25a0</FONT>'
         name = f'<FONT POINT-SIZE="11"><B>{escape(tenant)}</B></FONT>'
-        lines.append(f"{swatch} {name}  {_small(', '.join(networks))}")
-    lines.append(f'<FONT POINT-SIZE="8" COLOR="{_FAINT}">{_NOTES}</FONT>')
+        lines.append(f"{swatch} {name}  {_in_small_font(', '.join(networks))}")
+    lines.append(f'<FONT POINT-SIZE="8" COLOR="{_FAINT}">{_LEGEND_TEXT}</FONT>')
     return "".join(f'{line}<BR ALIGN="LEFT"/>' for line in lines)
 
 

@@ -87,7 +87,7 @@ class Drawing:
     status: Status
 
     @cached_property
-    def _tenants(self) -> Mapping[str, str]:
+    def _tenant_colours(self) -> Mapping[str, str]:
         """Return the colour of each tenant.
 
         A tenant that is named after a colour gets that colour, because drawing the tenant 'red' in blue would
@@ -98,7 +98,7 @@ class Drawing:
         return {name: NAMED_COLOURS.get(name) or next(free) for name in self.topology.tenants}
 
     def tenant_colour(self, tenant: str) -> str:
-        return self._tenants.get(tenant, NEUTRAL)
+        return self._tenant_colours.get(tenant, NEUTRAL)
 
     def network_colour(self, network: str | None) -> str:
         definition = self.topology.networks.get(network or "")
@@ -145,7 +145,7 @@ class Drawing:
         return self.status.get(entity, "")
 
 
-def link_words(link: Link) -> str:
+def format_link_label(link: Link) -> str:
     """Return a label such as 'veth, cost 10' with the link's kind and cost, omitting default values."""
     words = [link.kind] if link.kind != "auto" else []
     return ", ".join([*words, *([f"cost {link.cost}"] if link.cost != 1 else [])])

@@ -32,16 +32,16 @@ def to_rich(topology: Topology, status: Status | None = None) -> Group:
     drawing = Drawing(topology, status or {})
     parts: list[RenderableType] = [_title(drawing)]
     switches = drawing.switches().items()
-    boxes = [_switch(drawing, name, node) for name, node in switches if not isinstance(node, Overlay)]
+    boxes = [_draw_switch(drawing, name, node) for name, node in switches if not isinstance(node, Overlay)]
     if boxes:
         parts.append(Columns(boxes, padding=(0, 1)))
     if drawing.trunks():
-        parts.append(_trunks(drawing))
-    parts += _routers(drawing)
-    unlinked = list(_loose(drawing))
+        parts.append(_draw_trunk_table(drawing))
+    parts += _describe_routers(drawing)
+    unlinked = list(_find_unlinked(drawing))
     if unlinked:
         parts.append(Text.assemble(("not linked: ", "yellow"), ", ".join(unlinked)))
-    parts.append(_tenants(drawing))
+    parts.append(_draw_tenant_legend(drawing))
     return Group(*parts)
 
 
@@ -49,10 +49,10 @@ def _title(drawing: Drawing) -> Text:
     text = Text(drawing.topology.name, style="bold")
     if drawing.topology.description:
         text.append(f"  {' '.join(drawing.topology.description.split())}", style="not bold dim")
-    return text.append_text(_mark(drawing.of("topology")))
+    return text.append_text(_format_status(drawing.of("topology")))
 
 
-def _mark(status: str) -> Text:
+def _format_status(status: str) -> Text:
     if not status:
         return Text()
     return Text(
@@ -61,7 +61,7 @@ def _mark(status: str) -> Text:
     )
 
 
-def _switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
+def _draw_switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
     """Return a panel that lists the endpoints of a switch, grouped by network."""
     grid = Table.grid(padding=(0, 1))
     groups: dict[str, list[Attached]] = {}
@@ -71,15 +71,22 @@ def _switch(drawing: Drawing, name: str, node: Bridge | LinuxBridge) -> Panel:
         colour = drawing.network_colour(network)
         grid.add_row(Text(network or "trunk", style=f"bold {colour}"))
         for attached in members:
-            grid.add_row(Text("  ").append_text(_end(drawing, attached)), _address(drawing, attached))
+            grid.add_row(
+                Text("  ").append_text(_format_endpoint(drawing, attached)),
+                _format_addresses(drawing, attached),
+            )
     content: RenderableType = grid if groups else Text("no endpoints", style="dim")
-    title = Text(name, style="bold").append_text(_kind(node)).append_text(_mark(drawing.of(f"nodes/{name}")))
+    title = (
+        Text(name, style="bold")
+        .append_text(_describe_switch(node))
+        .append_text(_format_status(drawing.of(f"nodes/{name}")))
+    )
     style = drawing.node_colour(node)
     box = ROUNDED if isinstance(node, LinuxBridge) else SQUARE
     return Panel(content, title=title, title_align="left", border_style=style, box=box, expand=False)
 
 
-def _kind(node: Bridge | LinuxBridge) -> Text:
+def _describe_switch(node: Bridge | LinuxBridge) -> Text:
     words = [f"on {node.host}"] if node.host else []
     if isinstance(node, LinuxBridge):
         words.append(f"Linux bridge, {node.network}")
@@ -96,7 +103,7 @@ def _network_of(drawing: Drawing, attached: Attached) -> str:
     return node.network or "" if isinstance(node, Uplink) else ""
 
 
-def _end(drawing: Drawing, attached: Attached) -> Text:
+def _format_endpoint(drawing: Drawing, attached: Attached) -> Text:
     node = drawing.topology.nodes.get(attached.node)
     text = Text(attached.node, style=drawing.node_colour(node) if node else "")
     if attached.interface:
@@ -108,10 +115,10 @@ def _end(drawing: Drawing, attached: Attached) -> Text:
     )
     statuses = {drawing.of(entity) for entity in entities}
     worst = next((status for status in WORST_FIRST if status in statuses), max(statuses))
-    return text.append_text(_mark(worst))
+    return text.append_text(_format_status(worst))
 
 
-def _address(drawing: Drawing, attached: Attached) -> Text:
+def _format_addresses(drawing: Drawing, attached: Attached) -> Text:
     node = drawing.topology.nodes.get(attached.node)
     if isinstance(node, Uplink):
         tags = ", ".join(f"{network}: VLAN {vlan}" for network, vlan in node.trunk.items())
@@ -122,7 +129,7 @@ def _address(drawing: Drawing, attached: Attached) -> Text:
     return Text(" ".join(addresses) or "no address", style="" if addresses else "dim")
 
 
-def _trunks(drawing: Drawing) -> Table:
+def _draw_trunk_table(drawing: Drawing) -> Table:
     loops = drawing.loop_links()
     table = Table(box=SIMPLE_HEAD, show_edge=False, pad_edge=False, title_justify="left")
     for heading in ("link", "kind", "cost", "", ""):
@@ -131,19 +138,21 @@ def _trunks(drawing: Drawing) -> Table:
         a, b = link.ends
         name = link_name(link)
         loop = Text("↻ in a loop", style="cyan") if name in loops else Text("only path", style="dim")
-        table.add_row(f"{a} ── {b}", link.kind, str(link.cost), loop, _mark(drawing.of(f"links/{name}")))
+        table.add_row(
+            f"{a} ── {b}", link.kind, str(link.cost), loop, _format_status(drawing.of(f"links/{name}"))
+        )
     return table
 
 
-def _routers(drawing: Drawing) -> Iterator[Text]:
+def _describe_routers(drawing: Drawing) -> Iterator[Text]:
     for name, router in drawing.topology.routers.items():
         text = Text(f"router {name}", style=f"bold {drawing.tenant_colour(router.tenant)}")
         nat = f"; NAT to {router.outside}" if router.outside else ""
-        mark = _mark(drawing.of(f"routers/{name}"))
+        mark = _format_status(drawing.of(f"routers/{name}"))
         yield Text.assemble(text, mark, f"  {', '.join(router.networks)}{nat}")
 
 
-def _loose(drawing: Drawing) -> Iterator[str]:
+def _find_unlinked(drawing: Drawing) -> Iterator[str]:
     linked_ends = {end for link in drawing.topology.links for end in link.ends}
     for name, node in drawing.topology.nodes.items():
         if isinstance(node, EndpointNode):
@@ -152,7 +161,7 @@ def _loose(drawing: Drawing) -> Iterator[str]:
             yield name
 
 
-def _tenants(drawing: Drawing) -> Table:
+def _draw_tenant_legend(drawing: Drawing) -> Table:
     grid = Table.grid(padding=(0, 2))
     for tenant in drawing.topology.tenants:
         networks = [
@@ -161,5 +170,5 @@ def _tenants(drawing: Drawing) -> Table:
             if network.tenant == tenant
         ]
         swatch = Text(f"■ {tenant}", style=f"bold {drawing.tenant_colour(tenant)}")
-        grid.add_row(swatch.append_text(_mark(drawing.of(f"tenants/{tenant}"))), ", ".join(networks))
+        grid.add_row(swatch.append_text(_format_status(drawing.of(f"tenants/{tenant}"))), ", ".join(networks))
     return grid

@@ -11,7 +11,7 @@ from vswitchctl.topology.loading.marked_data import (
 )
 
 
-class Written(str):
+class TextWithLine(str):
     """A string that remembers its position in a file.
 
     `line` is the line on which the string begins. The string has the same line breaks as the file.
@@ -19,7 +19,7 @@ class Written(str):
 
     __slots__ = ("line",)
 
-    def __new__(cls, text: str, line: int) -> Written:
+    def __new__(cls, text: str, line: int) -> TextWithLine:
         self = super().__new__(cls, text)
         self.line = line
         return self

@@ -14,17 +14,17 @@ from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.document import Finding
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.expansion import defaults_error
-from vswitchctl.topology.formats.foreign_attributes import or_import
+from vswitchctl.topology.formats.foreign_attributes import add_import_hint
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
 from vswitchctl.topology.nearest import nearest
 
-_SLIP: Final = 0.75
+_MIN_TYPO_SIMILARITY: Final = 0.75
 """The minimum similarity at which an unknown node kind counts as a typo of a valid kind.
 
 For example, 'brigde' counts as a typo, but 'router' does not.
 """
 
-COUNTED_ID: Final = re.compile(r"n?\d+(::n\d+)*")
+GENERATED_ID: Final = re.compile(r"n?\d+(::n\d+)*")
 """Matches automatically generated node IDs, such as 'n0' and 'n0::n1' from yEd or '0' from networkx."""
 
 
@@ -60,30 +60,30 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
             line,
             (),
             what,
-            or_import("replace each hyperedge with one edge for each pair of nodes", source.place),
+            add_import_hint("replace each hyperedge with one edge for each pair of nodes", source.place),
         )
         return True
     kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
     # A misspelt node kind passes this check, because model validation reports the typo later.
-    if kinds and not any(nearest(kind, NODE_KINDS, _SLIP) for kind in kinds if kind):
+    if kinds and not any(nearest(kind, NODE_KINDS, _MIN_TYPO_SIMILARITY) for kind in kinds if kind):
         line = next(iter(graph.vertices.places.values())).line
         message = "the graph is not a vswitchctl topology, because no node has a valid 'kind' attribute"
         source.error(
             line,
             ("nodes",),
             message,
-            or_import("give each node a 'kind' attribute, such as 'bridge'", source.place),
+            add_import_hint("give each node a 'kind' attribute, such as 'bridge'", source.place),
         )
         return True
     return False
 
 
-def without_repeats(links: Iterable[MarkedDict], source: Source) -> list[MarkedDict]:
+def remove_duplicate_links(links: Iterable[MarkedDict], source: Source) -> list[MarkedDict]:
     """Return the links without duplicates, and add a single warning if any duplicates were removed."""
     unique_links: dict[object, MarkedDict] = {}
     duplicates = []
     for link in links:
-        if unique_links.setdefault(_said_by(link), link) is not link:
+        if unique_links.setdefault(_link_identity(link), link) is not link:
             duplicates.append(link)
     if duplicates:
         first = duplicates[0]
@@ -98,7 +98,7 @@ def without_repeats(links: Iterable[MarkedDict], source: Source) -> list[MarkedD
     return list(unique_links.values())
 
 
-def _said_by(link: MarkedDict) -> object:
+def _link_identity(link: MarkedDict) -> object:
     ends = link["ends"]
     if not isinstance(ends, MarkedList):
         return id(link)
@@ -108,7 +108,7 @@ def _said_by(link: MarkedDict) -> object:
     return frozenset(map(str, ends)), tuple(attributes)
 
 
-def warn_of_drawn(graph: AttributedGraph, source: Source) -> None:
+def warn_of_ignored_attributes(graph: AttributedGraph, source: Source) -> None:
     """Warn that the graph's node labels and edge weights are ignored.
 
     Reading labels as names and weights as costs would change the meaning of files that use these attributes
@@ -117,7 +117,7 @@ def warn_of_drawn(graph: AttributedGraph, source: Source) -> None:
     labelled = [
         (identifier, str(attributes["label"]), graph.vertices.places[identifier])
         for identifier, attributes in graph.vertices.items()
-        if COUNTED_ID.fullmatch(identifier)
+        if GENERATED_ID.fullmatch(identifier)
         and str(attributes.get("label", "")).strip() not in ("", identifier)
         and "name" not in attributes
     ]
@@ -127,17 +127,17 @@ def warn_of_drawn(graph: AttributedGraph, source: Source) -> None:
             f"the node with the label {shown(label)} gets the name {shown(identifier)}. vswitchctl names "
             "each node after its ID in the graph file, and ignores the label"
         )
-        remedy = or_import("put each node's name in the attribute 'name'", source.place)
+        remedy = add_import_hint("put each node's name in the attribute 'name'", source.place)
         _warn(source, place, "nodes", message, remedy)
-    weights = {_number(edge.attributes.get("weight")) for edge in graph.edges}
+    weights = {_parse_weight(edge.attributes.get("weight")) for edge in graph.edges}
     if len(weights) > 1 and not any("cost" in edge.attributes for edge in graph.edges):
         place = next(edge.attributes.place for edge in graph.edges if "weight" in edge.attributes)
         message = "the links have different weights, but weights are ignored, so each link has cost 1"
-        remedy = or_import("put each link's cost in the attribute 'cost'", source.place)
+        remedy = add_import_hint("put each link's cost in the attribute 'cost'", source.place)
         _warn(source, place, "links", message, remedy)
 
 
-def _number(value: Any) -> float:
+def _parse_weight(value: Any) -> float:
     """Convert an edge weight to a number. A missing or invalid weight is 1, the default of other programs."""
     try:
         return float(value)

@@ -39,7 +39,7 @@ DRAWING: Final = frozenset(
 )
 """Drawing programs add these attributes, which have no meaning for the network."""
 
-_COLUMNS: Final = re.compile(
+_PROGRAM_ATTRIBUTES: Final = re.compile(
     r"index|group|value|[vf][xy]"  # D3's force layout adds these attributes.
     # Gephi's exporter (ExporterGraphML.java) and its statistics add the attributes on the next three lines.
     r"|edge ?(label|id)|interval|timeset"
@@ -68,7 +68,7 @@ SECTIONS: Final = (
 ORDER: Final = "order"
 """This edge attribute stores a link's position in the topology, because graph edges have no order."""
 
-SHORT: Final = ("network", "ip", "mac", "mtu")
+INLINE_INTERFACE_KEYS: Final = ("network", "ip", "mac", "mtu")
 """In a graph, a namespace with one interface may have these interface keys directly on its node."""
 
 _KEYS: Final = {
@@ -77,7 +77,7 @@ _KEYS: Final = {
         (
             "name",
             "interface",
-            *SHORT,
+            *INLINE_INTERFACE_KEYS,
             *(key for node in NODE_KINDS.values() for key in (*node.model_fields, *short_keys(node))),
         )
     ),
@@ -86,7 +86,7 @@ _KEYS: Final = {
 """The valid attribute names of nodes, of links and of the graph itself (under the key '')."""
 
 
-def is_known(section: str, key: str) -> bool:
+def is_topology_attribute(section: str, key: str) -> bool:
     """Check whether `key` is a valid attribute name in the section 'nodes', 'links' or '' (the graph).
 
     Model validation checks later whether the attribute fits the kind of the node.
@@ -94,22 +94,22 @@ def is_known(section: str, key: str) -> bool:
     return key in _KEYS[section]
 
 
-_SLIP: Final = 0.8
+_MIN_TYPO_SIMILARITY: Final = 0.8
 """The minimum similarity at which an unknown key counts as a typo of a valid key.
 
 For example, 'tennant' counts as a typo of 'tenant', but 'Access' does not count as a typo of 'acls'.
 """
 
-_LISTED: Final = 6
+_MAX_LISTED_ATTRIBUTES: Final = 6
 """The maximum number of attribute names that one error message lists."""
 
 
-def is_column(key: str) -> bool:
+def is_program_attribute(key: str) -> bool:
     """Check whether an attribute is specific to a drawing program such as Gephi."""
-    return _COLUMNS.fullmatch(key) is not None
+    return _PROGRAM_ATTRIBUTES.fullmatch(key) is not None
 
 
-def or_import(remedy: str, place: Place) -> str:
+def add_import_hint(remedy: str, place: Place) -> str:
     """Append the `vswitchctl import graph` command to a suggested fix, if the command can read the file."""
     path = PurePath(place.file)
     if path.suffix.lower() in (".graphml", ".gml", ".gexf", ".json", ".yaml", ".yml"):
@@ -136,7 +136,7 @@ class UnknownAttributes:
         """Report one error for each misspelt key, and a single error for all other unknown attributes."""
         foreign: dict[str, Place] = {}
         for (section, key), places in self._places.items():
-            suggestion = nearest(key, sorted(_KEYS[section]), _SLIP)
+            suggestion = nearest(key, sorted(_KEYS[section]), _MIN_TYPO_SIMILARITY)
             if suggestion is None:
                 foreign.setdefault(key, places[0])
                 continue
@@ -146,9 +146,9 @@ class UnknownAttributes:
                 places[0].line, path, f"unknown key {shown(key)}{count_text}", f"did you mean '{suggestion}'?"
             )
         if foreign:
-            names_text = ", ".join(shown(key) for key in list(foreign)[:_LISTED])
-            if len(foreign) > _LISTED:
-                names_text += f" and {len(foreign) - _LISTED} more"
+            names_text = ", ".join(shown(key) for key in list(foreign)[:_MAX_LISTED_ATTRIBUTES])
+            if len(foreign) > _MAX_LISTED_ATTRIBUTES:
+                names_text += f" and {len(foreign) - _MAX_LISTED_ATTRIBUTES} more"
             line = min(place.line for place in foreign.values())
             message = f"these attributes are not valid in a topology: {names_text}"
-            source.error(line, (), message, or_import("remove these attributes", source.place))
+            source.error(line, (), message, add_import_hint("remove these attributes", source.place))

@@ -17,16 +17,21 @@ from typing import Any, Final
 from vswitchctl.model.document.declaration import declared_keys
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Link, Topology
-from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Written
-from vswitchctl.topology.formats.drawn_graph import apply_defaults, is_foreign, warn_of_drawn, without_repeats
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, TextWithLine
+from vswitchctl.topology.formats.drawn_graph import (
+    apply_defaults,
+    is_foreign,
+    remove_duplicate_links,
+    warn_of_ignored_attributes,
+)
 from vswitchctl.topology.formats.foreign_attributes import (
     DRAWING,
+    INLINE_INTERFACE_KEYS,
     ORDER,
-    SHORT,
     UnknownAttributes,
-    is_column,
-    is_known,
-    or_import,
+    add_import_hint,
+    is_program_attribute,
+    is_topology_attribute,
 )
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.naming import as_name
@@ -37,11 +42,11 @@ from vswitchctl.topology.loading.marked_data import (
     Place,
     Source,
     mark,
-    moved,
+    shift_lines,
     shown,
 )
 
-NESTED: Final = frozenset(
+NESTED_ATTRIBUTES: Final = frozenset(
     name
     for model in (Topology, Link, *NODE_KINDS.values())
     for name, declared in declared_keys(model).items()
@@ -60,23 +65,23 @@ def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
     unknown = UnknownAttributes()
     data = MarkedDict(graph.attributes.place)
     for key, value in graph.attributes.items():
-        _known(data, key, value, graph.attributes.places[key], source, (key,), unknown)
+        _store_if_valid(data, key, value, graph.attributes.places[key], source, (key,), unknown)
     if "name" not in data:
         data.put("name", as_name(PurePath(source.place.file).stem) or "graph", data.place)
-    names = _names(graph, source)
+    names = _node_names_by_id(graph, source)
     nodes = MarkedDict(data.place)
     for identifier, name in names.items():
         place = graph.vertices.places[identifier]
-        nodes.put(name, _node(graph.vertices[identifier], source, ("nodes", name), unknown), place)
+        nodes.put(name, _convert_vertex(graph.vertices[identifier], source, ("nodes", name), unknown), place)
     data.put("nodes", nodes, data.place)
-    _declare_drawn(data, nodes)
-    data.put("links", _links(graph, names, nodes, source, unknown), data.place)
+    _declare_tenants_and_networks(data, nodes)
+    data.put("links", _convert_edges(graph, names, nodes, source, unknown), data.place)
     unknown.report(source)
-    warn_of_drawn(graph, source)
+    warn_of_ignored_attributes(graph, source)
     return data
 
 
-def _names(graph: AttributedGraph, source: Source) -> dict[str, str]:
+def _node_names_by_id(graph: AttributedGraph, source: Source) -> dict[str, str]:
     """Map each vertex ID to a node name.
 
     Drawing programs generate their own IDs, so the attribute 'name' overrides the ID.
@@ -98,7 +103,7 @@ _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 """GraphML uses these boolean literals from XML Schema. networkx capitalizes them, as in 'True'."""
 
 
-def _known(
+def _store_if_valid(
     data: MarkedDict,
     key: str,
     value: Any,
@@ -112,15 +117,17 @@ def _known(
     Drawing attributes are ignored. Other invalid attributes are recorded in `unknown`.
     """
     section = str(path[0]) if len(path) > 1 else ""
-    if key in DRAWING or is_column(key):
+    if key in DRAWING or is_program_attribute(key):
         return
-    if is_known(section, key):
-        _put(data, key, value, place, source, path)
+    if is_topology_attribute(section, key):
+        _store_attribute(data, key, value, place, source, path)
     elif not isinstance(value, str) or value.strip():
         unknown.add(section, key, place)
 
 
-def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, path: Path) -> None:
+def _store_attribute(
+    data: MarkedDict, key: str, value: Any, place: Place, source: Source, path: Path
+) -> None:
     """Store one attribute in `data`, decoding a string that contains a list or a mapping.
 
     An empty string is skipped, except for a description.
@@ -128,8 +135,8 @@ def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, p
     if isinstance(value, str):
         if not value.strip() and key != "description":
             return
-        if key in NESTED and value.lstrip()[:1] in ("[", "{"):
-            value = _decoded(value, place, source, path)
+        if key in NESTED_ATTRIBUTES and value.lstrip()[:1] in ("[", "{"):
+            value = _parse_json_attribute(value, place, source, path)
             if value is None:
                 return
         elif key == "external" and value.strip().lower() in _BOOLEANS:
@@ -139,21 +146,23 @@ def _put(data: MarkedDict, key: str, value: Any, place: Place, source: Source, p
     data.put(key, value, place)
 
 
-def _decoded(text: str, place: Place, source: Source, path: Path) -> Any:
+def _parse_json_attribute(text: str, place: Place, source: Source, path: Path) -> Any:
     parsed = read_json(text, place.file)
     for finding in parsed.findings:
         source.error(place.line, path, finding.message, finding.remedy)
-    if isinstance(text, Written):
-        return moved(parsed.data, text.line - 1)
+    if isinstance(text, TextWithLine):
+        return shift_lines(parsed.data, text.line - 1)
     return None if parsed.data is None else mark(parsed.data, place)
 
 
-def _node(attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAttributes) -> MarkedDict:
+def _convert_vertex(
+    attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAttributes
+) -> MarkedDict:
     node = MarkedDict(attributes.place)
     for key, value in attributes.items():
         if key != "name":
-            _known(node, key, value, attributes.places[key], source, (*path, key), unknown)
-    interface_keys = [key for key in SHORT if key in node]
+            _store_if_valid(node, key, value, attributes.places[key], source, (*path, key), unknown)
+    interface_keys = [key for key in INLINE_INTERFACE_KEYS if key in node]
     if node.get("kind") != "namespace" or "interfaces" in node or not interface_keys:
         return node
     interface = MarkedDict(node.place)
@@ -161,7 +170,7 @@ def _node(attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAt
         interface.put(key, node[key], node.places[key])
     expanded_node = MarkedDict(node.place)
     for key, value in node.items():
-        if key not in (*SHORT, "interface"):
+        if key not in (*INLINE_INTERFACE_KEYS, "interface"):
             expanded_node.put(key, value, node.places[key])
     interfaces = MarkedDict(node.place)
     interfaces.put(str(node.get("interface", "eth0")), interface, node.place)
@@ -169,7 +178,7 @@ def _node(attributes: MarkedDict, source: Source, path: Path, unknown: UnknownAt
     return expanded_node
 
 
-def _declare_drawn(data: MarkedDict, nodes: MarkedDict) -> None:
+def _declare_tenants_and_networks(data: MarkedDict, nodes: MarkedDict) -> None:
     """Add the sections `tenants` and `networks` if the graph lacks them.
 
     The added sections declare the tenants and networks that the nodes refer to.
@@ -193,7 +202,7 @@ def _declare_drawn(data: MarkedDict, nodes: MarkedDict) -> None:
             data.put(key, declared, data.place)
 
 
-def _links(
+def _convert_edges(
     graph: AttributedGraph,
     names: dict[str, str],
     nodes: MarkedDict,
@@ -213,7 +222,7 @@ def _links(
                 place.line,
                 ("links", number),
                 message,
-                or_import(
+                add_import_hint(
                     (
                         "in the drawing, connect the edge to a single node, not to a box that contains a "
                         "group of nodes"
@@ -223,22 +232,24 @@ def _links(
             )
             continue
         ends = names.get(edge.source, edge.source), names.get(edge.target, edge.target)
-        link = _link(edge, ends, nodes, source, ("links", number), unknown)
+        link = _convert_edge(edge, ends, nodes, source, ("links", number), unknown)
         order = edge.attributes.get(ORDER)
-        ordered.append((_integer(order, len(graph.edges) + number), link))
+        ordered.append((_parse_integer(order, len(graph.edges) + number), link))
     links = MarkedList(graph.attributes.place)
-    for link in without_repeats([link for _, link in sorted(ordered, key=lambda item: item[0])], source):
+    for link in remove_duplicate_links(
+        [link for _, link in sorted(ordered, key=lambda item: item[0])], source
+    ):
         links.put(link, link.place)
     return links
 
 
-def _integer(value: Any, otherwise: int) -> int:
+def _parse_integer(value: Any, otherwise: int) -> int:
     if isinstance(value, int) and not isinstance(value, bool):
         return value
     return int(value) if isinstance(value, str) and re.fullmatch(r"[0-9]{1,9}", value) else otherwise
 
 
-def _link(
+def _convert_edge(
     edge: Edge,
     ends: tuple[str, str],
     nodes: MarkedDict,
@@ -249,17 +260,18 @@ def _link(
     link = MarkedDict(edge.attributes.place)
     for key, value in edge.attributes.items():
         if key not in (ORDER, "interface"):
-            _known(link, key, value, edge.attributes.places[key], source, (*path, key), unknown)
+            _store_if_valid(link, key, value, edge.attributes.places[key], source, (*path, key), unknown)
     if "ends" not in link:
         interface = edge.attributes.get("interface")
         link_ends = [
-            _end(end, nodes.get(end), interface, port) for end, port in zip(ends, edge.ports, strict=True)
+            _format_link_end(end, nodes.get(end), interface, port)
+            for end, port in zip(ends, edge.ports, strict=True)
         ]
         link.put("ends", mark(link_ends, link.place), link.place)
     return link
 
 
-def _end(name: str, node: Any, interface: Any, port: str) -> str:
+def _format_link_end(name: str, node: Any, interface: Any, port: str) -> str:
     """Return one end of a link as 'node:interface', or as 'node' if no interface can be determined.
 
     The edge's `interface` attribute is tried first, then the edge's port, and then the node's only interface.

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Final
 
-from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, Written
+from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, TextWithLine
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.xml_events import XmlReader
@@ -23,7 +23,7 @@ _BOOLEANS: Final = {"true": True, "1": True, "false": False, "0": False}
 
 
 @dataclass(slots=True)
-class _Part:
+class _OpenElement:
     """A graph, node or edge element whose end tag has not been read yet.
 
     `label` is the text that a drawing program displays. `ends` lists the endpoints of a hyperedge. `box` is
@@ -51,7 +51,7 @@ class _Reader(XmlReader):
         self.keys: dict[str, str] = {}
         self.booleans: set[str] = set()
         self.defaults: dict[tuple[str, str], str] = {}
-        self.open: list[_Part] = []
+        self.open: list[_OpenElement] = []
         self.closed: dict[str, list[MarkedDict]] = {}
         self.graph: AttributedGraph | None = None
         self.data_key: tuple[str, str] | None = None
@@ -69,7 +69,7 @@ class _Reader(XmlReader):
         elif element == "graph":
             self._graph(xml)
         elif element in ("node", "edge", "hyperedge") and self.open:
-            self.open.append(_Part(element, MarkedDict(self.place), xml))
+            self.open.append(_OpenElement(element, MarkedDict(self.place), xml))
         elif element == "endpoint" and self.open:
             self.open[-1].ends.append((xml.get("node", ""), xml.get("port", "")))
         elif element in _LABELS:
@@ -91,10 +91,10 @@ class _Reader(XmlReader):
     def _graph(self, xml: dict[str, str]) -> None:
         if self.graph is None:
             self.graph = AttributedGraph(MarkedDict(self.place))
-            self.open.append(_Part("graph", self.graph.attributes, xml))
+            self.open.append(_OpenElement("graph", self.graph.attributes, xml))
         elif self.open and self.open[-1].element == "node":
             self.open[-1].box = True
-            self.open.append(_Part("graph", MarkedDict(self.place), xml))
+            self.open.append(_OpenElement("graph", MarkedDict(self.place), xml))
         else:
             self.stop("the document has a second <graph> element", "put each graph in a separate file")
         self.graph.directed |= xml.get("edgedefault") == "directed"
@@ -133,7 +133,9 @@ class _Reader(XmlReader):
         lines_match = self.began + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(
-            key, Written(value, self.began) if lines_match and isinstance(value, str) else value, self.place
+            key,
+            TextWithLine(value, self.began) if lines_match and isinstance(value, str) else value,
+            self.place,
         )
 
     def _value(self, identifier: str, text: str) -> str | bool:
@@ -143,7 +145,7 @@ class _Reader(XmlReader):
         """
         return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
 
-    def _close(self, part: _Part) -> None:
+    def _close(self, part: _OpenElement) -> None:
         assert self.graph is not None  # noqa: S101 - a part is open only inside a graph
         attributes = part.attributes
         if part.label and "label" not in attributes:

@@ -17,7 +17,7 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
 
     `data` is the topology as dicts and lists. Loading the result gives an equal topology.
     """
-    implied = _implied(topology)
+    implied = _find_implied_uplinks(topology)
     if not implied:
         return data
     nodes = {name: node for name, node in data["nodes"].items() if name not in implied}
@@ -25,7 +25,7 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
     return {**data, "nodes": nodes, "links": links}
 
 
-def _implied(topology: Topology) -> dict[str, str]:
+def _find_implied_uplinks(topology: Topology) -> dict[str, str]:
     """Map each uplink that `Topology` would generate from a bridge-to-LAN link to the name of the LAN."""
     lan_by_uplink = dict[str, str]()
     link_counts = Counter(end for link in topology.links for end in link.ends)

@@ -15,23 +15,23 @@ from typing import Any, Final
 from vswitchctl.topology.loading.marked_data import (
     MAX_DEPTH,
     MAX_NODES,
-    ODD_SPACES,
+    UNICODE_SPACES,
     MarkedDict,
     MarkedList,
     Path,
     Place,
     Source,
     Unreadable,
+    describe_too_many_values,
     require_text,
     shown,
-    too_many,
 )
 
-_SPACE: Final = re.compile(f"[ \\t\\n\\r{ODD_SPACES}]*")
+_SPACE: Final = re.compile(f"[ \\t\\n\\r{UNICODE_SPACES}]*")
 _NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _WORD: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _LITERALS: Final = {"true": True, "false": False, "null": None}
-_LONGEST_INT = 18
+_MAX_INTEGER_DIGITS = 18
 """The maximum number of digits in an integer. No key accepts a longer number, so it stays a string."""
 
 
@@ -100,7 +100,7 @@ class _Reader:
             literal = number.group()
             if number.group(1) or number.group(2):
                 return float(literal)
-            return int(literal) if len(literal) <= _LONGEST_INT else literal
+            return int(literal) if len(literal) <= _MAX_INTEGER_DIGITS else literal
         word = _WORD.match(self.text, self.at)
         if word and word.group() in _LITERALS:
             self.at = word.end()
@@ -115,7 +115,11 @@ class _Reader:
         root = self._value()
         while self.stack:
             container, _ = self.stack[-1]
-            done = self._list(container) if isinstance(container, MarkedList) else self._dict(container)
+            done = (
+                self._read_array_item(container)
+                if isinstance(container, MarkedList)
+                else self._read_object_member(container)
+            )
             if done:
                 self._close()
         if self.peek():
@@ -129,7 +133,7 @@ class _Reader:
         """Parse a scalar, or start a new object or array and push it onto the stack."""
         self.values += 1
         if self.values > MAX_NODES:
-            raise self.stop(*too_many())
+            raise self.stop(*describe_too_many_values())
         first = self.peek()
         if first not in ("{", "["):
             return self.scalar(first)
@@ -149,7 +153,7 @@ class _Reader:
         self.stack.pop()
         self.keys.pop()
 
-    def _list(self, items: MarkedList) -> bool:
+    def _read_array_item(self, items: MarkedList) -> bool:
         if self.peek() == "]":
             return True
         if items:
@@ -160,7 +164,7 @@ class _Reader:
         items.put(value, place)
         return len(self.stack) == depth and self.peek() == "]"
 
-    def _dict(self, pairs: MarkedDict) -> bool:
+    def _read_object_member(self, pairs: MarkedDict) -> bool:
         self.keys[-1] = ("", self.place)
         if self.peek() == "}":
             return True

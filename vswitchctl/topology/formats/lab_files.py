@@ -7,61 +7,73 @@ from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from vswitchctl.topology.formats.foreign_attributes import or_import
+from vswitchctl.topology.formats.foreign_attributes import add_import_hint
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Source
 
-_NETLAB: Final = frozenset(("defaults", "provider", "module", "plugin", "addressing", "vlans", "vrfs", "bgp"))
+_NETLAB_KEYS: Final = frozenset(
+    ("defaults", "provider", "module", "plugin", "addressing", "vlans", "vrfs", "bgp")
+)
 """Nearly every netlab file has at least one of these keys (https://netlab.tools/topology-reference/)."""
 
-_OURS: Final = frozenset(("description", "hosts", "tenants", "networks", "qos", "acls", "routers", "expect"))
+_TOPOLOGY_KEYS: Final = frozenset(
+    ("description", "hosts", "tenants", "networks", "qos", "acls", "routers", "expect")
+)
 
 
-_GNS3: Final = frozenset(("project_id", "revision", "topology"))
+_GNS3_KEYS: Final = frozenset(("project_id", "revision", "topology"))
 """Every GNS3 file has these keys (see gns3server/schemas/topology.py)."""
 
-_MINIEDIT: Final = frozenset(("controllers", "hosts", "links", "switches"))
+_MINIEDIT_KEYS: Final = frozenset(("controllers", "hosts", "links", "switches"))
 """Every MiniEdit file has these keys (see saveTopology in Mininet's examples/miniedit.py)."""
 
 Program = Literal["containerlab", "netlab", "GNS3", "MiniEdit"]
 
-IMPORTED: Final[tuple[Program, ...]] = ("containerlab", "netlab")
+IMPORTABLE_PROGRAMS: Final[tuple[Program, ...]] = ("containerlab", "netlab")
 """The command `vswitchctl import graph` can read the files of these programs."""
 
 
-def program_of(data: Any) -> Program | None:
+def detect_lab_program(data: Any) -> Program | None:
     """Return the name of the lab program that the document was written for, or None if no program matches."""
     if not isinstance(data, MarkedDict):
         return None
-    if data.keys() >= _GNS3:
+    if data.keys() >= _GNS3_KEYS:
         return "GNS3"
-    if data.keys() >= _MINIEDIT:
+    if data.keys() >= _MINIEDIT_KEYS:
         return "MiniEdit"
     lab = data.get("topology")
     if isinstance(lab, MarkedDict) and isinstance(lab.get("nodes"), MarkedDict):
         return "containerlab"
     nodes, links = data.get("nodes"), data.get("links")
-    settings = _parts(nodes)
-    is_topology = not _OURS.isdisjoint(data) or _have(settings, "kind") or _have(links, "ends")
-    if is_topology or _have(links, "source") or not any(key in data for key in ("nodes", "links", "groups")):
+    settings = _section_values(nodes)
+    is_topology = (
+        not _TOPOLOGY_KEYS.isdisjoint(data) or _any_has_key(settings, "kind") or _any_has_key(links, "ends")
+    )
+    if (
+        is_topology
+        or _any_has_key(links, "source")
+        or not any(key in data for key in ("nodes", "links", "groups"))
+    ):
         return None
     keys = {key.partition(".")[0] for key in data}
     names = {str(name) for name in (nodes if isinstance(nodes, MarkedDict) else map(_name, settings))}
-    has_netlab_links = isinstance(links, MarkedDict) or any(_joins(link, names) for link in _parts(links))
+    has_netlab_links = isinstance(links, MarkedDict) or any(
+        _is_netlab_link(link, names) for link in _section_values(links)
+    )
     return (
         "netlab"
-        if keys & _NETLAB or has_netlab_links or any(isinstance(node, str) for node in settings)
+        if keys & _NETLAB_KEYS or has_netlab_links or any(isinstance(node, str) for node in settings)
         else None
     )
 
 
-def _parts(section: Any) -> list[Any]:
+def _section_values(section: Any) -> list[Any]:
     """Return the items of a list or the values of a mapping. Return an empty list for any other type."""
     if isinstance(section, MarkedDict):
         return list(section.values())
     return section if isinstance(section, list) else []
 
 
-def _have(parts: Any, key: str) -> bool:
+def _any_has_key(parts: Any, key: str) -> bool:
     return isinstance(parts, list) and any(isinstance(part, MarkedDict) and key in part for part in parts)
 
 
@@ -69,7 +81,7 @@ def _name(node: Any) -> Any:
     return node.get("name") if isinstance(node, MarkedDict) else node
 
 
-def _joins(link: Any, names: set[str]) -> bool:
+def _is_netlab_link(link: Any, names: set[str]) -> bool:
     """Check whether a link is written in netlab's syntax.
 
     netlab accepts 'r1-r2', [r1, r2], {r1: , r2: } and a mapping with the key 'interfaces'.
@@ -84,11 +96,13 @@ def is_lab_file(source: Source) -> bool:
 
     If so, replace all errors in `source` with a single error that names the program.
     """
-    program = program_of(source.data)
+    program = detect_lab_program(source.data)
     if program is None:
         return False
     message = f"the file was written for the program {program}, and is not a vswitchctl topology"
     source.findings.clear()
     remedy = "rewrite the file as a vswitchctl topology"
-    source.error(0, (), message, or_import(remedy, source.place) if program in IMPORTED else remedy)
+    source.error(
+        0, (), message, add_import_hint(remedy, source.place) if program in IMPORTABLE_PROGRAMS else remedy
+    )
     return True

@@ -34,7 +34,7 @@ _LETTERS: Final = {
     "Ħ": "H",
     "ŋ": "ng",
 }
-_SPELLED: Final = str.maketrans(_LETTERS | dict.fromkeys("'’‘`´", ""))
+_TRANSLITERATION: Final = str.maketrans(_LETTERS | dict.fromkeys("'’‘`´", ""))
 """Translates Latin letters such as 'ß' to ASCII, because Unicode normalization leaves them unchanged.
 
 The table also deletes apostrophes, so that they do not split a word.
@@ -46,7 +46,7 @@ def as_name(text: str, longest: int = NAME_MAX) -> str:
 
     Return '' if the text has no usable letters or digits.
     """
-    decomposed = unicodedata.normalize("NFKD", text[: longest * 8].translate(_SPELLED))
+    decomposed = unicodedata.normalize("NFKD", text[: longest * 8].translate(_TRANSLITERATION))
     ascii_text = decomposed.encode("ascii", "ignore").decode()
     hyphenated = re.sub(r"(?:[^A-Za-z0-9_.]|\.(?![A-Za-z0-9]))+", "-", ascii_text)
     return hyphenated.lstrip("-._")[:longest].rstrip("-.")
@@ -57,7 +57,7 @@ class DeviceNames:
 
     def __init__(self) -> None:
         self._taken: set[str] = set()
-        self._next: defaultdict[str, int] = defaultdict(lambda: 2)
+        self._next_suffix: defaultdict[str, int] = defaultdict(lambda: 2)
 
     def take(self, text: str, longest: int) -> bool:
         """Reserve `text` as a name. Return False if the name is invalid or already in use."""
@@ -81,7 +81,7 @@ class DeviceNames:
             base = f"n-{base}"[:longest]
         name = base
         while not self.take(name, longest):
-            number = f"-{self._next[base]}"
-            self._next[base] += 1
+            number = f"-{self._next_suffix[base]}"
+            self._next_suffix[base] += 1
             name = base[: longest - len(number)].rstrip("-._") + number
         return name

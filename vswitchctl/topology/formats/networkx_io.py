@@ -15,8 +15,8 @@ from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import ORDER
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.implied_uplinks import with_lan_links
-from vswitchctl.topology.formats.yaml_source import trap
-from vswitchctl.topology.loading.marked_data import ODD_SPACES, MarkedDict, Place, Source, mark
+from vswitchctl.topology.formats.yaml_source import describe_ambiguity
+from vswitchctl.topology.loading.marked_data import UNICODE_SPACES, MarkedDict, Place, Source, mark
 from vswitchctl.topology.validate import assemble
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def load_networkx(graph: nx.Graph, name: str = "graph") -> Document:
     """
     source = Source(Place(name))
     try:
-        source.data = topology_data(_attributed(graph, source.place), source)
+        source.data = topology_data(_to_attributed_graph(graph, source.place), source)
     except ValueError as error:
         source.error(0, (), f"cannot read an attribute of the graph: {error}", "use plain lists and mappings")
     return assemble(source)
@@ -82,7 +82,7 @@ def from_networkx(graph: nx.Graph, name: str = "graph") -> Topology:
     return load_networkx(graph, name).require()
 
 
-def _attributed(graph: nx.Graph, place: Place) -> AttributedGraph:
+def _to_attributed_graph(graph: nx.Graph, place: Place) -> AttributedGraph:
     attributes = mark({key: value for key, value in graph.graph.items() if value != ""}, place)
     vertices = MarkedDict(place)
     for vertex, data in graph.nodes(data=True):
@@ -126,9 +126,11 @@ def dump_graphml(topology: Topology) -> str:
     graph = to_networkx(topology)
     import networkx as nx
 
-    flat = nx.MultiGraph(**{key: _scalar(value) for key, value in graph.graph.items()})
-    flat.add_nodes_from((name, _scalars(data)) for name, data in graph.nodes(data=True))
-    flat.add_edges_from((a, b, key, _scalars(data)) for a, b, key, data in graph.edges(keys=True, data=True))
+    flat = nx.MultiGraph(**{key: _encode_attribute(value) for key, value in graph.graph.items()})
+    flat.add_nodes_from((name, _encode_attributes(data)) for name, data in graph.nodes(data=True))
+    flat.add_edges_from(
+        (a, b, key, _encode_attributes(data)) for a, b, key, data in graph.edges(keys=True, data=True)
+    )
     return "\n".join(nx.generate_graphml(flat)) + "\n"
 
 
@@ -137,11 +139,11 @@ def _as_json(data: Any, indent: int | None = None) -> str:
     return escape_document(json.dumps(data, indent=indent, ensure_ascii=False))
 
 
-def _scalars(data: dict[str, Any]) -> dict[str, Any]:
-    return {key: _scalar(value) for key, value in data.items()}
+def _encode_attributes(data: dict[str, Any]) -> dict[str, Any]:
+    return {key: _encode_attribute(value) for key, value in data.items()}
 
 
-def _scalar(value: Any) -> Any:
+def _encode_attribute(value: Any) -> Any:
     return _as_json(value) if isinstance(value, dict | list | tuple) else value
 
 
@@ -155,7 +157,11 @@ class _Dumper(yaml.SafeDumper):
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
     # Two kinds of characters also require double quotes. An unquoted no-break space could be read as a normal
     # space, and a control character can be escaped only inside double quotes.
-    style = '"' if trap(text) or re.search(f"[{ODD_SPACES}]", text) or needs_escaping(text) else None
+    style = (
+        '"'
+        if describe_ambiguity(text) or re.search(f"[{UNICODE_SPACES}]", text) or needs_escaping(text)
+        else None
+    )
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 

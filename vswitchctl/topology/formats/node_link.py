@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any, Final
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
-from vswitchctl.topology.formats.foreign_attributes import SECTIONS, or_import
+from vswitchctl.topology.formats.foreign_attributes import SECTIONS, add_import_hint
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, shown
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 _EDGE_KEYS: Final = ("links", "edges")
 _NODE_LINK_KEYS: Final = ("directed", "multigraph", "graph", "nodes", *_EDGE_KEYS)
@@ -34,7 +34,7 @@ def node_link_data(source: Source) -> None:
         attributes = MarkedDict(data.place)
     for key in data:
         if key not in _NODE_LINK_KEYS:
-            remedy = one_of(key, _NODE_LINK_KEYS, "the valid keys are")
+            remedy = suggest_name(key, _NODE_LINK_KEYS, "the valid keys are")
             if key in SECTIONS:
                 remedy = f'move the key into the "graph" object, as in {{"graph": {{"{key}": ...}}}}'
             source.error(
@@ -43,21 +43,21 @@ def node_link_data(source: Source) -> None:
     nodes = data["nodes"]
     if nodes and all(isinstance(node, MarkedDict) and "id" not in node for node in nodes):
         message = "the graph is not a vswitchctl topology, because no node has an 'id'"
-        remedy = or_import('give each node an ID, as in {"id": "br-a", "kind": "bridge"}', source.place)
+        remedy = add_import_hint('give each node an ID, as in {"id": "br-a", "kind": "bridge"}', source.place)
         source.error(nodes.places[0].line, ("nodes",), message, remedy)
         source.data = None
         return
     graph = AttributedGraph(attributes)
     for number, vertex in enumerate(data["nodes"]):
-        _vertex(graph, vertex, source, ("nodes", number), data["nodes"].places[number])
+        _add_vertex(graph, vertex, source, ("nodes", number), data["nodes"].places[number])
     for key in _EDGE_KEYS:
         edges = data.get(key)
         for number, edge in enumerate(edges if isinstance(edges, MarkedList) else MarkedList(data.place)):
-            _edge(graph, edge, source, (key, number), data[key].places[number])
+            _add_edge(graph, edge, source, (key, number), data[key].places[number])
     source.data = topology_data(graph, source)
 
 
-def _vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path, place: Place) -> None:
+def _add_vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path, place: Place) -> None:
     name = vertex.get("id") if isinstance(vertex, MarkedDict) else None
     if isinstance(name, bool) or not isinstance(name, str | int):
         source.error(
@@ -78,7 +78,7 @@ def _vertex(graph: AttributedGraph, vertex: Any, source: Source, path: Path, pla
         graph.vertices.put(str(name), vertex.without("id"), place)
 
 
-def _edge(graph: AttributedGraph, edge: Any, source: Source, path: Path, place: Place) -> None:
+def _add_edge(graph: AttributedGraph, edge: Any, source: Source, path: Path, place: Place) -> None:
     ends = [edge.get(key) if isinstance(edge, MarkedDict) else None for key in ("source", "target")]
     if any(isinstance(end, bool) or not isinstance(end, str | int) for end in ends):
         remedy = 'write each edge in the form {"source": "web1", "target": "br-a"}'

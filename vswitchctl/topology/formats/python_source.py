@@ -32,9 +32,9 @@ def run_file(path: FilePath) -> Document:
         names = runpy.run_path(str(path))
     except (Exception, SystemExit) as error:  # noqa: BLE001 - a user's program may raise anything; it is reported
         source.error(
-            _line_of(error, str(path)),
+            _find_error_line(error, str(path)),
             (),
-            f"the Python program failed: {_named(error)}",
+            f"the Python program failed: {_describe_exception(error)}",
             "run the file with python3 to see the full traceback",
         )
         return assemble(source)
@@ -67,11 +67,11 @@ def document_of(value: Any, source: Source) -> Document:
     return assemble(source)
 
 
-def _named(error: BaseException) -> str:
+def _describe_exception(error: BaseException) -> str:
     return f"{type(error).__name__}: {shown(str(error), quoted=False)}"
 
 
-def _line_of(error: BaseException, file: str) -> int:
+def _find_error_line(error: BaseException, file: str) -> int:
     """Return the line of the user's file that appears last in the traceback, or 0 if no line appears."""
     if isinstance(error, SyntaxError) and error.filename == file:
         return error.lineno or 0

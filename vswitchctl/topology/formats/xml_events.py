@@ -25,7 +25,7 @@ class XmlReader:
         self.parser = expat.ParserCreate("utf-8", namespace_separator=" ")
         self.parser.StartElementHandler = self._start
         self.parser.EndElementHandler = lambda name: self.end(name.rpartition(" ")[2])
-        self.parser.StartDoctypeDeclHandler = self._doctype
+        self.parser.StartDoctypeDeclHandler = self._reject_doctype
         self.elements = 0
 
     def start(self, element: str, xml: dict[str, str]) -> None:
@@ -60,7 +60,7 @@ class XmlReader:
         self.source.error(self.place.line, (), message, remedy)
         raise Unreadable
 
-    def _doctype(self, *_: object) -> None:
+    def _reject_doctype(self, *_: object) -> None:
         self.stop(
             "the document has a DOCTYPE declaration, which is not allowed because it can define XML entities",
             "remove the '<!DOCTYPE ...>' declaration",

@@ -10,7 +10,7 @@ from vswitchctl.topology.loading.marked_data import MAX_BYTES, Source, Unreadabl
 
 _DECLARATION: Final = re.compile(rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z][\w.-]*)["']""")
 
-_READ: Final = re.compile(
+_SUPPORTED_ENCODINGS: Final = re.compile(
     r"iso8859-\d+|cp\d+|koi8-\w|mac-\w+|shift_jis|euc_\w+|gb2312|gbk|gb18030|big5(hkscs)?|ascii"
 )
 """Matches the Python names of the supported encodings.
@@ -30,7 +30,7 @@ def decode_xml(raw: bytes, source: Source) -> str:
     if len(raw) > MAX_BYTES:
         return decode(raw, source)
     if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return _decoded(raw, "utf-16", source)
+        return _decode_with_codec(raw, "utf-16", source)
     declared = _DECLARATION.match(raw)
     name = declared.group(1).decode() if declared else "utf-8"
     try:
@@ -38,15 +38,15 @@ def decode_xml(raw: bytes, source: Source) -> str:
     except UnicodeDecodeError:
         if name.lower() in ("utf-8", "utf8"):
             return decode(raw, source)
-    return _decoded(raw, name, source)
+    return _decode_with_codec(raw, name, source)
 
 
-def _decoded(raw: bytes, name: str, source: Source) -> str:
+def _decode_with_codec(raw: bytes, name: str, source: Source) -> str:
     try:
         codec = codecs.lookup(name).name
     except LookupError:
         codec = ""
-    if codec != "utf-16" and not _READ.fullmatch(codec):
+    if codec != "utf-16" and not _SUPPORTED_ENCODINGS.fullmatch(codec):
         source.error(
             1, (), f"the file declares the unsupported encoding {shown(name)}", "save the file as UTF-8"
         )

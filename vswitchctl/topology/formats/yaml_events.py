@@ -8,26 +8,26 @@ from typing import Final
 
 import yaml
 
-from vswitchctl.topology.loading.marked_data import MAX_DEPTH, ODD_SPACES, Source
+from vswitchctl.topology.loading.marked_data import MAX_DEPTH, UNICODE_SPACES, Source
 
-_EVENTS: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """Only the parser of this PyYAML loader is used, so the loader never constructs Python objects."""
 
-_ODD_SPACE = re.compile(f"[{ODD_SPACES}]")
+_ODD_SPACE = re.compile(f"[{UNICODE_SPACES}]")
 
 
 def parse_events(text: str) -> Iterator[yaml.Event]:
     """Yield the YAML events of a text. A no-break space counts as a space where YAML needs a space."""
     if not _ODD_SPACE.search(text):
-        yield from yaml.parse(text, Loader=_EVENTS)
+        yield from yaml.parse(text, Loader=_LOADER)
         return
-    for event in yaml.parse(_ODD_SPACE.sub(" ", text), Loader=_EVENTS):
+    for event in yaml.parse(_ODD_SPACE.sub(" ", text), Loader=_LOADER):
         if isinstance(event, yaml.ScalarEvent) and event.start_mark and event.end_mark:
-            event.value = _as_typed(event.value, text[event.start_mark.index : event.end_mark.index])
+            event.value = _restore_spaces(event.value, text[event.start_mark.index : event.end_mark.index])
         yield event
 
 
-def _as_typed(value: str, typed: str) -> str:
+def _restore_spaces(value: str, typed: str) -> str:
     """Return a scalar's value with its original space characters restored."""
     if not _ODD_SPACE.search(typed):
         return value

@@ -25,9 +25,9 @@ from vswitchctl.topology.loading.marked_data import (
     Place,
     Source,
     Unreadable,
+    describe_too_many_values,
     require_text,
     shown,
-    too_many,
 )
 from vswitchctl.topology.loading.model_validation import BOOLEAN_KEYS
 
@@ -38,13 +38,13 @@ _FLOAT = re.compile(r"[-+]?([0-9]+\.[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?|[-+]?\.(i
 _HEX = re.compile(r"[-+]?0x[0-9a-fA-F]+")
 
 _BOOLEAN = re.compile(r"(?i:yes|no|on|off|true|false)")
-_SAID_ALIKE: Final = {
+_UNAMBIGUOUS_BOOLEANS: Final = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
 """Both YAML 1.1 and YAML 1.2 (section 10.3.2) read these words as booleans."""
 _RATE_KEYS: Final = frozenset(("max_rate", "min_rate", "burst"))
-_WORDS: Final = frozenset(("yes", "no", "on", "off", "true", "false", "null"))
+_RESERVED_WORDS: Final = frozenset(("yes", "no", "on", "off", "true", "false", "null"))
 """Some YAML parsers read these words as a boolean or as null, in lowercase or in uppercase."""
 _BASE60 = re.compile(r"[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?")
 _MAC = re.compile(r"[0-9]{2}(:[0-9]{2}){5}")
@@ -52,7 +52,7 @@ _OCTAL = re.compile(r"[-+]?0o?[0-9_]+")
 _ODD_NUMBER = re.compile(r"[-+]?([1-9][0-9]*_[0-9_]*|0b[01_]+|[0-9]+[eE][-+]?[0-9]+)")
 _DATE = re.compile(r"[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}([Tt ].*)?")
 
-_TRAPS: Final = (
+_AMBIGUOUS_PATTERNS: Final = (
     (_BOOLEAN, "YAML 1.1 reads {} as a boolean, because the value has no quotes"),
     (_BASE60, "YAML 1.1 reads {} as a number in base 60, because the value has no quotes"),
     (_OCTAL, "YAML 1.1 reads {} as an octal number, because the value has no quotes"),
@@ -64,29 +64,29 @@ _TRAPS: Final = (
 )
 
 
-def trap(text: str) -> tuple[str, str] | None:
+def describe_ambiguity(text: str) -> tuple[str, str] | None:
     """Return an error message and a suggested fix if an unquoted YAML value is ambiguous.
 
     For example, the YAML 1.1 type repository defines 'no' as a boolean and '010' as an octal number. Return
     None if all YAML parsers agree on the value.
     """
-    pattern = next((pattern for pattern, _ in _TRAPS if pattern.fullmatch(text)), None)
+    pattern = next((pattern for pattern, _ in _AMBIGUOUS_PATTERNS if pattern.fullmatch(text)), None)
     if pattern is None or (pattern is _BASE60 and text.startswith("0")) or text.strip("+-") == "0":
         return None
     subject = "this MAC address" if _MAC.fullmatch(text) else shown(text)
-    message = dict(_TRAPS)[pattern].format(subject)
+    message = dict(_AMBIGUOUS_PATTERNS)[pattern].format(subject)
     written = shown(text, quoted=False)
     if pattern is _OCTAL:
         return (
             message,
             f'write {written.lstrip("+-0o") or 0} if you mean a number, or "{written}" if you mean a string',
         )
-    if pattern is _ODD_NUMBER and (number := _plainly(text)):
+    if pattern is _ODD_NUMBER and (number := _to_plain_digits(text)):
         return message, f'write {number} if you mean a number, or "{written}" if you mean a string'
     return message, f'put the value in quotes: "{written}"'
 
 
-def _plainly(text: str) -> str:
+def _to_plain_digits(text: str) -> str:
     """Rewrite a number such as '1e8' or '100_000_000' in plain digits, as '100000000'.
 
     Return '' if the text is not an integer of at most 15 digits.
@@ -148,7 +148,7 @@ class _Composer:
         self.repeated_bytes = 0
         self.documents = 0
         self.place = source.place
-        self._composing: dict[type[yaml.Event], Callable[[Any], None]] = {
+        self._event_handlers: dict[type[yaml.Event], Callable[[Any], None]] = {
             yaml.ScalarEvent: self._scalar, yaml.AliasEvent: self._alias,
             yaml.MappingStartEvent: self._start, yaml.SequenceStartEvent: self._start,
             yaml.MappingEndEvent: self._end, yaml.SequenceEndEvent: self._end,
@@ -159,7 +159,7 @@ class _Composer:
         line = event.start_mark.line + 1 if event.start_mark else 0
         if line != self.place.line:
             self.place = Place(self.source.place.file, line)
-        compose = self._composing.get(type(event))
+        compose = self._event_handlers.get(type(event))
         if compose is not None:
             compose(event)
 
@@ -203,7 +203,7 @@ class _Composer:
     def _counted(self, size: int) -> None:
         self.count += size
         if self.count > MAX_NODES:
-            message, remedy = too_many()
+            message, remedy = describe_too_many_values()
             self._stop(message, f"use fewer YAML aliases ('*name'), or {remedy}" if self.anchors else remedy)
 
     def _start(self, event: yaml.MappingStartEvent | yaml.SequenceStartEvent) -> None:
@@ -214,7 +214,7 @@ class _Composer:
                 "reduce the nesting, because a topology needs at most 7 levels",
             )
         mapping = isinstance(event, yaml.MappingStartEvent)
-        self._tag(event.tag, ("map",) if mapping else ("seq",))
+        self._check_tag(event.tag, ("map",) if mapping else ("seq",))
         container = MarkedDict(self.place) if mapping else MarkedList(self.place)
         if event.anchor:
             self.open_anchors.add(event.anchor)
@@ -286,7 +286,7 @@ class _Composer:
         if value is None:
             self._error("a key is empty", "write a name before the colon")
             return _DROPPED
-        ambiguity = trap(event.value) if isinstance(value, bool) else None
+        ambiguity = describe_ambiguity(event.value) if isinstance(value, bool) else None
         if ambiguity:
             self._error(*ambiguity)
         if isinstance(value, float):
@@ -299,22 +299,22 @@ class _Composer:
         """Convert a YAML scalar to a string, an int, a float, a boolean or None."""
         text: str = event.value
         if event.tag is None:
-            if not event.implicit[0] or (text[:1].isalpha() and text.casefold() not in _WORDS):
+            if not event.implicit[0] or (text[:1].isalpha() and text.casefold() not in _RESERVED_WORDS):
                 return text  # A quoted value or an ordinary word is always a string.
         else:
-            self._tag(event.tag, ("str", "int", "float", "null"))
+            self._check_tag(event.tag, ("str", "int", "float", "null"))
             if event.tag in ("!", f"{_TAG}str"):
                 return text
-        if text in _SAID_ALIKE:
-            return _SAID_ALIKE[text]
-        ambiguity = trap(text)
+        if text in _UNAMBIGUOUS_BOOLEANS:
+            return _UNAMBIGUOUS_BOOLEANS[text]
+        ambiguity = describe_ambiguity(text)
         if ambiguity:
             message, remedy = ambiguity
-            self._error(message, self._instead(text) or remedy)
+            self._error(message, self._suggest_replacement(text) or remedy)
             return text
-        return _plain(text)
+        return _parse_plain_scalar(text)
 
-    def _instead(self, text: str) -> str:
+    def _suggest_replacement(self, text: str) -> str:
         """Suggest a replacement for an ambiguous YAML value whose key expects a boolean or a rate.
 
         Return '' for any other key.
@@ -322,10 +322,10 @@ class _Composer:
         path = self._path()
         if _BOOLEAN.fullmatch(text) and path and path[-1] in BOOLEAN_KEYS:
             return f"write {'true' if text.lower() in ('yes', 'on') else 'false'}"
-        number = "" if _RATE_KEYS.isdisjoint(path) else _plainly(text)
+        number = "" if _RATE_KEYS.isdisjoint(path) else _to_plain_digits(text)
         return f"write {number}bit" if number else ""
 
-    def _tag(self, tag: str | None, allowed: tuple[str, ...]) -> None:
+    def _check_tag(self, tag: str | None, allowed: tuple[str, ...]) -> None:
         if tag is None or tag == "!" or tag.removeprefix(_TAG) in allowed:
             return
         shown_tag = tag.replace(_TAG, "!!")
@@ -389,7 +389,7 @@ class _Composer:
                         container.put(key, value, mapping.places[key])
 
 
-def _plain(text: str) -> Any:
+def _parse_plain_scalar(text: str) -> Any:
     """Convert an unquoted, unambiguous scalar to its value. An excessively long number stays a string."""
     if _NULL.fullmatch(text):
         return None

@@ -13,30 +13,30 @@ from typing import Final
 Trunk = tuple[str, str, int]
 """A link between two switches, as (switch, switch, cost). The two names are sorted."""
 
-Failed = frozenset[tuple[str, str]]
+FailedLinks = frozenset[tuple[str, str]]
 """The failed links, each as a sorted pair of names.
 
 A pair names either the two bridges of a failed tunnel, or a bridge and its uplink that is down.
 """
 
-NONE_FAILED: Final[Failed] = frozenset()
+NONE_FAILED: Final[FailedLinks] = frozenset()
 """The shared empty set of failed links.
 
 Some caches compare their arguments by identity, and CPython creates a new object for each `frozenset()` call.
 """
 
-LAST_RESORT = 1 << 24
+FAILED_LINK_PENALTY = 1 << 24
 """The penalty that is added to the cost of a failed link.
 
 The penalty exceeds the cost of a path of working links, which cost at most 65535 each. A failed link stays in
 the graph and is used if there is no backup path, because the link may still be starting up.
 """
 
-WAYS_AROUND = 2
+MAX_RELAYS = 2
 """The maximum number of relay bridges for a bridge that cannot reach all other bridges of its overlay."""
 
 
-def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: Failed) -> tuple[Trunk, ...]:
+def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLinks) -> tuple[Trunk, ...]:
     """Return the links between switches, adjusted so that shortest paths avoid the failed links.
 
     An overlay represents tunnels between all of its bridges. A bridge that reaches only some of the other
@@ -50,14 +50,14 @@ def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: Failed) -
             overlay, member = (a, b) if a in overlays else (b, a)
             members[overlay][member] = cost
         else:
-            links.append((a, b, cost + LAST_RESORT * ((a, b) in failed)))
+            links.append((a, b, cost + FAILED_LINK_PENALTY * ((a, b) in failed)))
     for overlay, costs in members.items():
-        links.extend(_mesh(overlay, costs, failed))
+        links.extend(_build_overlay_links(overlay, costs, failed))
     return tuple(sorted(links))
 
 
-def _mesh(overlay: str, costs: dict[str, int], failed: Failed) -> Iterator[Trunk]:
-    removed = _cover([pair for pair in failed if costs.keys() >= set(pair)])
+def _build_overlay_links(overlay: str, costs: dict[str, int], failed: FailedLinks) -> Iterator[Trunk]:
+    removed = _choose_members_to_remove([pair for pair in failed if costs.keys() >= set(pair)])
     for member, cost in costs.items():
         relays = [
             relay
@@ -65,12 +65,12 @@ def _mesh(overlay: str, costs: dict[str, int], failed: Failed) -> Iterator[Trunk
             if member in removed and (min(member, relay), max(member, relay)) not in failed
         ]
         if not relays:
-            yield *sorted((overlay, member)), cost + LAST_RESORT * (member in removed)  # type: ignore[misc]
-        for relay in relays[:WAYS_AROUND]:
+            yield *sorted((overlay, member)), cost + FAILED_LINK_PENALTY * (member in removed)  # type: ignore[misc]
+        for relay in relays[:MAX_RELAYS]:
             yield min(member, relay), max(member, relay), cost + costs[relay]
 
 
-def _cover(pairs: Collection[tuple[str, str]]) -> set[str]:
+def _choose_members_to_remove(pairs: Collection[tuple[str, str]]) -> set[str]:
     """Choose the bridges to remove from an overlay so that no failed tunnel remains in the overlay.
 
     The bridge with the most failed tunnels is chosen first.

@@ -28,17 +28,17 @@ from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.topology import Host, Topology, Vm
 from vswitchctl.topology.graph.paths import wires
-from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.queries.routing import router_of
 
-OVERHEAD = {4: 50, 6: 70}
+TUNNEL_OVERHEAD = {4: 50, 6: 70}
 """The bytes that a tunnel adds to a packet, for each IP version of the underlay.
 
 The overhead consists of the IP header (20 or 40), the UDP header (8), the VXLAN or Geneve header without
 options (8) and the inner Ethernet header (14). See RFC 7348 section 5 and RFC 8926 section 3.
 """
 
-MEASURED = 0xFFFF - 14
+MAX_CHECKED_PACKET_LENGTH = 0xFFFF - 14
 """The largest packet length that an Open vSwitch flow can test for.
 
 The frame length in such a test has 16 bits, and includes the Ethernet header of 14 bytes.
@@ -47,10 +47,10 @@ The frame length in such a test has 16 bits, and includes the Ethernet header of
 
 def network_mtus(topology: Topology) -> Mapping[str, int]:
     """Map each network to the MTU of its interfaces: the declared MTU, reduced to fit any tunnels."""
-    return _fitting(topology, _tunnels(topology))
+    return _compute_path_mtus(topology, _tunnels(topology))
 
 
-def narrow_networks(topology: Topology) -> Callable[[str], Mapping[str, int]]:
+def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
     """Return a function that finds the networks for which routed packets can be too large.
 
     The function accepts the name of a host or remote switch. Its result maps each affected network to the
@@ -60,9 +60,9 @@ def narrow_networks(topology: Topology) -> Callable[[str], Mapping[str, int]]:
     packets. The outside network of a NAT router can be affected in the same way.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
-    path_mtus = _fitting(topology, tunnels)
+    path_mtus = _compute_path_mtus(topology, tunnels)
     routers_by_network = {name: (router,) for name, router in routers.items()} | dict(
-        sharing_routers(topology)
+        group_routers_by_outside_network(topology)
     )
 
     def at(place: str) -> Mapping[str, int]:
@@ -70,7 +70,9 @@ def narrow_networks(topology: Topology) -> Callable[[str], Mapping[str, int]]:
         for name in routers_by_network:
             hosts = frozenset({place}) if tunnels is None else tunnels.hosts[name]
             if place in hosts and name in routers:
-                largest_mtus[routers[name]] = max(largest_mtus[routers[name]], min(path_mtus[name], MEASURED))
+                largest_mtus[routers[name]] = max(
+                    largest_mtus[routers[name]], min(path_mtus[name], MAX_CHECKED_PACKET_LENGTH)
+                )
             needs_tunnel = tunnels is not None and not hosts <= {place}
             limits[name] = min(path_mtus[name], tunnels.left) if tunnels and needs_tunnel else path_mtus[name]
         return {
@@ -82,7 +84,7 @@ def narrow_networks(topology: Topology) -> Callable[[str], Mapping[str, int]]:
     return at
 
 
-def too_long(sent: int, network: str, carried: int) -> tuple[str, str] | None:
+def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, str] | None:
     """Return a message and a remedy if the MTU of a VM's NIC is too large, or else None.
 
     `sent` is the MTU of the NIC, and `carried` is the MTU that the network supports.
@@ -102,7 +104,7 @@ def too_long(sent: int, network: str, carried: int) -> tuple[str, str] | None:
     )
 
 
-def longest(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
+def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
     """Return the network with the largest MTU among the networks that share the interface's NIC.
 
     Only this network limits the NIC's MTU, because the VM sets the MTU of each VLAN interface separately.
@@ -112,7 +114,7 @@ def longest(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
     return max(networks, key=lambda network: carried[network])
 
 
-def long_packets(topology: Topology, mtu: Callable[[VifKey], int]) -> Iterator[tuple[str, str, str]]:
+def find_mtu_problems(topology: Topology, mtu: Callable[[VifKey], int]) -> Iterator[tuple[str, str, str]]:
     """Yield (entity path, message, remedy) for each VM interface whose MTU is too large for its network.
 
     The function `mtu` returns the MTU of a NIC, or 0 if the MTU is unknown.
@@ -122,8 +124,8 @@ def long_packets(topology: Topology, mtu: Callable[[VifKey], int]) -> Iterator[t
         if type(node) is Vm:
             for mac in node.interfaces:
                 nic_mtu = mtu(VifKey(node.domain, mac))
-                network = longest(node, mac, path_mtus)
-                problem = too_long(nic_mtu, network, path_mtus[network])
+                network = find_largest_mtu_network(node, mac, path_mtus)
+                problem = describe_mtu_problem(nic_mtu, network, path_mtus[network])
                 if problem is not None:
                     yield f"interfaces/{name}:{mac}", *problem
 
@@ -149,7 +151,9 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
     if not tunnel_bridges:
         return None
     places, attached = placement(topology), wires(topology).attached
-    tunnel_mtu = min(_left(topology, places[bridge]) for bridge in tunnel_bridges if bridge in places)
+    tunnel_mtu = min(
+        _compute_tunnel_mtu(topology, places[bridge]) for bridge in tunnel_bridges if bridge in places
+    )
     return _Tunnels(
         tunnel_mtu,
         {
@@ -163,7 +167,7 @@ _LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(top
 """The cached result of `_find_tunnels`. The compiler needs the result for both devices and flows."""
 
 
-def _fitting(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
+def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
     """Map each network to its declared MTU, limited to the tunnel MTU if its traffic crosses tunnels."""
     declared = {name: network.mtu for name, network in topology.networks.items()}
     if tunnels is None:
@@ -172,20 +176,20 @@ def _fitting(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
     for name, router in routers.items():
         # A router may name a network that was left out of the topology because the network is malformed.
         router_hosts[router].update(tunnels.hosts.get(name, ()))
-    for name, nat_routers in sharing_routers(topology).items():
+    for name, nat_routers in group_routers_by_outside_network(topology).items():
         for router in nat_routers:
             router_hosts[router].update(tunnels.hosts.get(name, ()))
 
     def crosses(name: str, mtu: int) -> bool:
         hosts = tunnels.hosts[name]
-        if len(hosts) == 1 and all(mtu > _way(topology, host).mtu for host in hosts):
+        if len(hosts) == 1 and all(mtu > _find_underlay_host(topology, host).mtu for host in hosts):
             return False
         return len(router_hosts[routers[name]] if name in routers else hosts) > 1
 
     return {name: min(mtu, tunnels.left) if crosses(name, mtu) else mtu for name, mtu in declared.items()}
 
 
-def _way(topology: Topology, place: str) -> Host:
+def _find_underlay_host(topology: Topology, place: str) -> Host:
     """Return the host whose underlay settings apply to `place`, which names a host or a remote switch.
 
     A remote switch uses the settings of the host that manages the switch.
@@ -194,7 +198,7 @@ def _way(topology: Topology, place: str) -> Host:
     return topology.hosts.get(switch.manager if switch is not None else place, Host())
 
 
-def _left(topology: Topology, place: str) -> int:
+def _compute_tunnel_mtu(topology: Topology, place: str) -> int:
     """Return the MTU inside a host's tunnels, which is the underlay MTU minus the tunnel overhead."""
-    host = _way(topology, place)
-    return host.mtu - OVERHEAD[ip_interface(host.address).version if host.address else 4]
+    host = _find_underlay_host(topology, place)
+    return host.mtu - TUNNEL_OVERHEAD[ip_interface(host.address).version if host.address else 4]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from vswitchctl.model.topology import LinuxBridge, Topology, split_end
 from vswitchctl.topology.graph.components import components
-from vswitchctl.topology.graph.paths import Wires
+from vswitchctl.topology.graph.paths import LinkIndex
 
 
 class Partitions:
@@ -21,7 +21,7 @@ class Partitions:
     through Linux bridges and physical LANs.
     """
 
-    def __init__(self, topology: Topology, links: Wires) -> None:
+    def __init__(self, topology: Topology, links: LinkIndex) -> None:
         self._links = links
         self._network = {
             name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)
@@ -29,14 +29,14 @@ class Partitions:
         self._linux = defaultdict[str, list[str]](list)
         for name, network in self._network.items():
             self._linux[network].append(name)
-        self._beside = defaultdict[str, list[str]](list)
+        self._neighbors = defaultdict[str, list[str]](list)
         backbone = dict.fromkeys(name for name in links.switches if name not in self._network)
         edges = [(a, b) for a, b, _ in links.trunks if a in backbone and b in backbone]
         for a, b, _ in links.trunks:
             for end, peer in ((a, b), (b, a)):
                 if end in self._network and end != peer:
-                    self._beside[end].append(peer)
-        self.backbone = _numbered(components(edges, backbone))
+                    self._neighbors[end].append(peer)
+        self.backbone = _number_partitions(components(edges, backbone))
 
     def part_of(self, network: str) -> Callable[[str], int | None]:
         """Return a function that maps a switch to the number of its partition in the network.
@@ -51,8 +51,8 @@ class Partitions:
         graph: nx.Graph = nx.Graph((lan, self.backbone.get(switch, switch)) for switch, lan in members)
         for name in linux:
             graph.add_node(name)
-            graph.add_edges_from((name, neighbor) for neighbor in self._beyond(name))
-        parts = _numbered(nx.connected_components(graph))
+            graph.add_edges_from((name, neighbor) for neighbor in self._find_neighbors(name))
+        parts = _number_partitions(nx.connected_components(graph))
 
         def part(switch: str) -> int | None:
             number = self.backbone.get(switch)
@@ -61,12 +61,12 @@ class Partitions:
 
         return part
 
-    def _beyond(self, linux: str) -> Iterator[str | int]:
+    def _find_neighbors(self, linux: str) -> Iterator[str | int]:
         """Yield the neighbors of a Linux bridge that can carry the bridge's network.
 
         For another Linux bridge, yield its name. For an Open vSwitch bridge, yield its partition number.
         """
-        for neighbor in self._beside.get(linux, ()):
+        for neighbor in self._neighbors.get(linux, ()):
             if neighbor in self.backbone:
                 yield self.backbone[neighbor]
             elif self._network[neighbor] == self._network[linux]:
@@ -93,13 +93,15 @@ class Partitions:
         Such a path requires a connected group of Linux bridges with several links to Open vSwitch bridges.
         """
         linux = self._linux.get(network, ())
-        edges = ((name, neighbor) for name in linux for neighbor in self._beside[name] if neighbor in linux)
+        edges = (
+            (name, neighbor) for name in linux for neighbor in self._neighbors[name] if neighbor in linux
+        )
         return any(
             len(
                 {
                     (name, neighbor)
                     for name in group
-                    for neighbor in self._beside[name]
+                    for neighbor in self._neighbors[name]
                     if neighbor in self.backbone
                 }
             )
@@ -108,5 +110,5 @@ class Partitions:
         )
 
 
-def _numbered(parts: Iterable[Iterable[str | int]]) -> Mapping[str | int, int]:
+def _number_partitions(parts: Iterable[Iterable[str | int]]) -> Mapping[str | int, int]:
     return {member: number for number, part in enumerate(parts) for member in part}

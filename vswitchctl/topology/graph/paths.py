@@ -38,12 +38,12 @@ from vswitchctl.model.topology import (
     Uplink,
     Vm,
 )
-from vswitchctl.topology.graph.failed_tunnels import LAST_RESORT, Failed, around
-from vswitchctl.topology.graph.physical_lans import Lans, is_lan, lans_of, parts
+from vswitchctl.topology.graph.failed_tunnels import FAILED_LINK_PENALTY, FailedLinks, around
+from vswitchctl.topology.graph.physical_lans import Lans, is_lan, lans_of, split_forest_at_lans
 from vswitchctl.topology.graph.physical_lans import networks_of as carried_by
-from vswitchctl.topology.queries.nat import sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.queries.routing import networks_of, outer_router, routers_of
-from vswitchctl.topology.queries.virtual_ips import floating_ranges
+from vswitchctl.topology.queries.virtual_ips import find_virtual_ip_ranges
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -125,7 +125,7 @@ def pair(a: str, b: str) -> Hop:
 
 
 @dataclass(frozen=True, slots=True)
-class Wires:
+class LinkIndex:
     """An index of a topology's links, built once for all of its networks.
 
     - `attached` maps a network and one of its linked endpoints or uplinks to the switch at that link.
@@ -149,7 +149,7 @@ class Wires:
     floating: frozenset[str]
     lans: Lans = field(default_factory=dict)
 
-    failed: Failed = frozenset()
+    failed: FailedLinks = frozenset()
     network_entries: Mapping[str, Collection[str]] = field(default_factory=dict)
     _members: dict[str, Mapping[Hop, str]] = field(
         default_factory=dict, init=False, repr=False, compare=False
@@ -180,14 +180,14 @@ class Wires:
         return pair(switch, uplink) in self.failed
 
 
-SWITCHES = frozenset({Bridge, LinuxBridge, Overlay})
+SWITCH_TYPES = frozenset({Bridge, LinuxBridge, Overlay})
 """The node types that count as switches when paths are computed.
 
 A lookup of `type(node)` in this set replaces `isinstance`, which is slow for the many nodes of other types.
 """
 
 
-def wires(topology: Topology, failed: Failed = frozenset()) -> Wires:
+def wires(topology: Topology, failed: FailedLinks = frozenset()) -> LinkIndex:
     """Build the index of a topology's links, reading each link once for all networks.
 
     `failed` contains the tunnels and uplinks that paths should avoid.
@@ -195,7 +195,7 @@ def wires(topology: Topology, failed: Failed = frozenset()) -> Wires:
     nodes = topology.nodes
     attached: dict[str, dict[str, str]] = {network: {} for network in topology.networks}
     entries = defaultdict[str, set[str]](set)
-    switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCHES}
+    switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCH_TYPES}
     switches, trunks = sorted(switch_nodes), []
     for link in topology.links:
         a, b = link.ends
@@ -214,15 +214,15 @@ def wires(topology: Topology, failed: Failed = frozenset()) -> Wires:
         name: frozenset(chain.from_iterable(entries.get(network, ()) for network in networks_of(router)))
         for name, router in topology.routers.items()
     }
-    for network, names in sharing_routers(topology).items():
+    for network, names in group_routers_by_outside_network(topology).items():
         router_entries[outer_router(network)] = frozenset(
             chain.from_iterable(router_entries[name] for name in names)
         )
     overlays = {name for name in switches if isinstance(nodes[name], Overlay)}
     switch_links = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
-    floating = frozenset(floating_ranges(topology))
+    floating = frozenset(find_virtual_ip_ranges(topology))
     lans = lans_of(topology, attached)
-    return Wires(
+    return LinkIndex(
         attached,
         tuple(switches),
         switch_links,
@@ -248,7 +248,7 @@ def _networks(topology: Topology, end: str) -> Collection[str]:
     return ()
 
 
-def segment(topology: Topology, network: str, links: Wires | None = None) -> nx.Graph:
+def build_network_graph(topology: Topology, network: str, links: LinkIndex | None = None) -> nx.Graph:
     """Return the graph of the switches and LANs that may carry the network. Each edge has a `cost`."""
     links = links or wires(topology)
     graph = _graph_type()()
@@ -261,12 +261,12 @@ def segment(topology: Topology, network: str, links: Wires | None = None) -> nx.
             graph.add_edge(a, b, cost=cost)
     for (switch, lan), uplink in links.members(network).items():
         graph.add_node(lan, linux=False)
-        graph.add_edge(switch, lan, cost=1 + LAST_RESORT * links.is_down(switch, uplink))
+        graph.add_edge(switch, lan, cost=1 + FAILED_LINK_PENALTY * links.is_down(switch, uplink))
     return graph
 
 
 def forwarding(
-    topology: Topology, network: str, links: Wires | None = None, further: Collection[str] = ()
+    topology: Topology, network: str, links: LinkIndex | None = None, further: Collection[str] = ()
 ) -> Forwarding:
     """Compute the unicast paths and the broadcast tree of one network.
 
@@ -280,28 +280,32 @@ def forwarding(
     if _is_one_bridge(topology, links) and not links.lans.get(network):
         receiving = {*attached.values(), *further, *(entries if network in links.floating else ())}
         return Forwarding(attached, {}, frozenset(), frozenset(), frozenset(links.switches) & receiving)
-    graph = segment(topology, network, links)
+    graph = build_network_graph(topology, network, links)
     uplinks, lans = links.members(network), set(filter(is_lan, graph))
     forest = _spanning_forest(graph)
     used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
     blocked = links.lans.get(network, {}).keys() - used_uplinks
     receiving = {*further, *lans, *(entries if network in links.floating else ())}
-    tree = _prune(forest, {*attached.values(), *receiving, *(_gateways_of_linux(forest) if entries else ())})
-    paths = tree if _linux_transit(tree, graph) else _unicast_graph(graph, tree, forest)
-    hops = _next_hops(paths, {*tree, *entries}, sorted({*attached.values(), *lans, *_linux(graph, tree)}))
+    tree = _prune(
+        forest, {*attached.values(), *receiving, *(_find_linux_bridge_neighbors(forest) if entries else ())}
+    )
+    paths = tree if _has_transit_linux_bridges(tree, graph) else _unicast_graph(graph, tree, forest)
+    hops = _next_hops(
+        paths, {*tree, *entries}, sorted({*attached.values(), *lans, *_find_linux_bridges(graph, tree)})
+    )
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
     carried = flooded | {
         pair(switch, next_hop)
         for (switch, _), next_hop in hops.items()
         if lans.isdisjoint((switch, next_hop))
     }
-    meshes = _meshes(topology, carried)
+    meshes = _find_overlay_members(topology, carried)
     switches = set(tree) | {switch for switch, _ in hops} | set(hops.values())
     return Forwarding(
         attached={end: switch for end, switch in attached.items() if end not in blocked}
         if blocked
         else attached,
-        next_hop=_past(hops, meshes, uplinks) if meshes or lans else hops,
+        next_hop=_resolve_next_hops(hops, meshes, uplinks) if meshes or lans else hops,
         tree=flooded,
         carried=carried,
         switches=frozenset(switches - meshes.keys() - lans),
@@ -310,7 +314,7 @@ def forwarding(
     )
 
 
-def _is_one_bridge(topology: Topology, links: Wires) -> bool:
+def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
     """Return whether the topology's only switch is a single Open vSwitch bridge.
 
     Such a topology needs no graph, so the daemon can start without importing networkx. For this reason, the
@@ -319,17 +323,17 @@ def _is_one_bridge(topology: Topology, links: Wires) -> bool:
     return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
 
 
-def entries(topology: Topology, network: str, links: Wires) -> Mapping[str, frozenset[str]]:
+def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, frozenset[str]]:
     """Map each switch to the uplinks through which its frames of this network reach physical LANs."""
-    forest = _spanning_forest(segment(topology, network, links))
-    part, uplinks_by_part = parts(forest), defaultdict[int, set[str]](set)
+    forest = _spanning_forest(build_network_graph(topology, network, links))
+    part, uplinks_by_part = split_forest_at_lans(forest), defaultdict[int, set[str]](set)
     for (switch, lan), uplink in links.members(network).items():
         if forest.has_edge(switch, lan):
             uplinks_by_part[part[switch]].add(uplink)
     return {switch: frozenset(uplinks_by_part[number]) for switch, number in part.items()}
 
 
-def _meshes(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
+def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
     """Map each overlay to the bridges that are linked to the overlay by a link in `carried`."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
@@ -339,7 +343,7 @@ def _meshes(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, 
     return {name: tuple(sorted(members[name])) for name in sorted(members)}
 
 
-def _past(
+def _resolve_next_hops(
     hops: Mapping[Hop, str], meshes: Mapping[str, object], uplinks: Mapping[Hop, str]
 ) -> dict[Hop, str]:
     """Replace the overlays and LANs in a next-hop table with next hops that correspond to real ports.
@@ -353,16 +357,16 @@ def _past(
     }
 
 
-def _linux(graph: nx.Graph, among: nx.Graph) -> set[str]:
+def _find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
     return {name for name in among if graph.nodes[name]["linux"]}
 
 
-def _gateways_of_linux(forest: nx.Graph) -> set[str]:
+def _find_linux_bridge_neighbors(forest: nx.Graph) -> set[str]:
     """Return the neighbors of all Linux bridges in the spanning forest.
 
     A neighboring Open vSwitch bridge acts as the gateway for the devices behind a Linux bridge.
     """
-    return {neighbor for name in _linux(forest, forest) for neighbor in forest.neighbors(name)}
+    return {neighbor for name in _find_linux_bridges(forest, forest) for neighbor in forest.neighbors(name)}
 
 
 def _spanning_forest(graph: nx.Graph) -> nx.Graph:
@@ -391,16 +395,16 @@ def _prune(forest: nx.Graph, attached: set[str]) -> nx.Graph:
     return tree
 
 
-def joins_by_linux_bridges(topology: Topology, network: str, links: Wires) -> bool:
+def joins_by_linux_bridges(topology: Topology, network: str, links: LinkIndex) -> bool:
     """Return whether the network's spanning tree connects Open vSwitch bridges through Linux bridges."""
-    graph = segment(topology, network, links)
+    graph = build_network_graph(topology, network, links)
     tree = _prune(_spanning_forest(graph), set(links.attached.get(network, {}).values()))
-    return _linux_transit(tree, graph)
+    return _has_transit_linux_bridges(tree, graph)
 
 
-def _linux_transit(tree: nx.Graph, graph: nx.Graph) -> bool:
+def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
     """Return whether a connected group of Linux bridges has several tree links to Open vSwitch bridges."""
-    linux = _linux(graph, tree)
+    linux = _find_linux_bridges(graph, tree)
     import networkx as nx
 
     groups = nx.connected_components(tree.subgraph(linux))
@@ -416,7 +420,7 @@ def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Grap
     The graph contains all links of the broadcast tree. The graph also contains each link between two Open
     vSwitch bridges, unless the spanning forest connects these bridges through a physical LAN.
     """
-    linux, part = _linux(graph, graph), parts(forest)
+    linux, part = _find_linux_bridges(graph, graph), split_forest_at_lans(forest)
     paths = _graph_type()()
     paths.add_nodes_from(graph)
     paths.add_edges_from(

@@ -62,7 +62,7 @@ def networks_of(uplink: Uplink) -> Collection[str]:
     return dict.fromkeys(chain([uplink.network] if uplink.network else [], uplink.trunk))
 
 
-def parts(forest: nx.Graph) -> Mapping[str, int]:
+def split_forest_at_lans(forest: nx.Graph) -> Mapping[str, int]:
     """Map each switch to the number of its connected component after the LANs are removed from the forest."""
     without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx

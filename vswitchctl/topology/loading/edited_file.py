@@ -19,20 +19,20 @@ from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.validate import entity_sources, validate_submitted
 
-_KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
+_TOP_LEVEL_KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
 """Matches the start of a line that contains a top-level YAML key."""
 
-_HEAD: Final = re.compile(r"(?P<head>\w+:[ \t]*(#.*)?\n)([ \t]*(#.*)?\n)*(?P<indent> +)(?=[^\s#-])")
+_SECTION_HEADER: Final = re.compile(r"(?P<head>\w+:[ \t]*(#.*)?\n)([ \t]*(#.*)?\n)*(?P<indent> +)(?=[^\s#-])")
 """Matches the first line of a top-level section, and captures the indentation of the section's entries."""
 
-_ELSEWHERE: Final = re.compile(r"[&*]|<<|^(---|\.\.\.)", re.MULTILINE)
+_NON_LOCAL_SYNTAX: Final = re.compile(r"[&*]|<<|^(---|\.\.\.)", re.MULTILINE)
 """Matches YAML anchors, aliases, merge keys and document markers.
 
 A section that contains this syntax cannot be parsed separately from the rest of the file.
 """
 
 
-_RARE_BREAKS: Final = "\x85\u2028\u2029"
+_UNICODE_LINE_BREAKS: Final = "\x85\u2028\u2029"
 """YAML 1.1 (section 4.2) treats these characters as line breaks, but this module counts only newlines."""
 
 
@@ -73,28 +73,32 @@ def read_again(text: str, name: str, last: ReadFile | None) -> Document:
     is_same_file = last is not None and last.name == name
     if last is not None and is_same_file and last.text == text:
         return last.document
-    edited = _edited(text, last) if last is not None and is_same_file and not last.document.findings else None
+    edited = (
+        _reload_edited_entries(text, last)
+        if last is not None and is_same_file and not last.document.findings
+        else None
+    )
     return edited or load_text(text, "yaml", name)
 
 
-def _edited(text: str, last: ReadFile) -> Document | None:
+def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
     """Return the updated document if only ACLs or only groups were edited.
 
     Return None if anything else changed, or if the edit causes an error or a warning.
     """
     old_text, topology = last.text, last.document.topology
-    if any(line_break in old_text or line_break in text for line_break in _RARE_BREAKS):
+    if any(line_break in old_text or line_break in text for line_break in _UNICODE_LINE_BREAKS):
         return None
-    start, suffix_length = _alike(old_text, text)
-    span = _around(old_text, start, len(old_text) - suffix_length)
+    start, suffix_length = _common_prefix_and_suffix(old_text, text)
+    span = _find_enclosing_entries(old_text, start, len(old_text) - suffix_length)
     if span is None or topology is None:
         return None
     section, head, end = span
     new_end = len(text) - (len(old_text) - end)
     if new_end < len(text) and text[new_end - 1] != "\n":
         return None
-    old_entries = _read(old_text[head:end], section, last.name)
-    new_entries = _read(text[head:new_end], section, last.name)
+    old_entries = _parse_entries(old_text[head:end], section, last.name)
+    new_entries = _parse_entries(text[head:new_end], section, last.name)
     loaded_entries: dict[str, Any] = getattr(topology, section)
     if (
         old_entries is None
@@ -102,7 +106,7 @@ def _edited(text: str, last: ReadFile) -> Document | None:
         or any(loaded_entries.get(name) != entry for name, entry in old_entries.values.items())
     ):
         return None
-    entries = _replaced(loaded_entries, old_entries.values, new_entries.values)
+    entries = _replace_entries(loaded_entries, old_entries.values, new_entries.values)
     changed = topology.model_copy(update={section: entries})
     if len(entries) != len(loaded_entries) - len(old_entries.values) + len(
         new_entries.values
@@ -111,24 +115,24 @@ def _edited(text: str, last: ReadFile) -> Document | None:
     line_offset = old_text.count("\n", 0, head) - 1
     last_edited_line = line_offset + 1 + old_text.count("\n", head, end)
     added_lines = text.count("\n") - old_text.count("\n")
-    sources = _moved(last.document.sources, old_entries.places, last_edited_line, added_lines)
+    sources = _shift_sources(last.document.sources, old_entries.places, last_edited_line, added_lines)
     sources |= {
         name: str(Place(place.file, place.line + line_offset)) for name, place in new_entries.places.items()
     }
     return Document(changed, sources)
 
 
-def _around(text: str, start: int, end: int) -> _Span | None:
+def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
     """Return the range of the complete ACLs or groups that contain `text[start:end]`.
 
     Return None if that text is not entirely inside the section `acls` or the section `groups`.
     """
     head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
-    header = _HEAD.match(text, head) if head else None
+    header = _SECTION_HEADER.match(text, head) if head else None
     if header is None or header.end() > start:
         return None
     key_pattern = re.compile(rf"^{header['indent']}[^\s#-]", re.MULTILINE)
-    next_section = _KEY.search(text, header.end("head"))
+    next_section = _TOP_LEVEL_KEY.search(text, header.end("head"))
     last = len(text) if next_section is None else next_section.start()
     first = -1
     for entry_key in key_pattern.finditer(text, header.end("head"), last):
@@ -140,12 +144,12 @@ def _around(text: str, start: int, end: int) -> _Span | None:
     return None if first < 0 or end > last else _Span(section, first, last)
 
 
-def _read(text: str, section: str, file: str) -> _Entries | None:
+def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
     """Parse a YAML fragment that contains ACLs or groups.
 
     Return None if the fragment is invalid or cannot be parsed separately from the rest of the file.
     """
-    if _ELSEWHERE.search(text) or _KEY.search(text):
+    if _NON_LOCAL_SYNTAX.search(text) or _TOP_LEVEL_KEY.search(text):
         return None
     source = read_yaml(f"{section}:\n{text}", file)
     if source.findings or not isinstance(source.data, MarkedDict) or list(source.data) != [section]:
@@ -159,7 +163,9 @@ def _read(text: str, section: str, file: str) -> _Entries | None:
     return _Entries(getattr(shape.topology, section), places)
 
 
-def _replaced(known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]) -> dict[str, Any]:
+def _replace_entries(
+    known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
+) -> dict[str, Any]:
     """Return a copy of `known` in which the entries in `now` replace the entries in `before`.
 
     An unchanged entry keeps its original object.
@@ -177,7 +183,9 @@ def _replaced(known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[
     return entries
 
 
-def _moved(sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lines: int) -> dict[str, str]:
+def _shift_sources(
+    sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lines: int
+) -> dict[str, str]:
     """Return the 'file:line' locations in `sources`, updated after an edit.
 
     The entries in `gone` are removed. Every location after line `last` moves down by `lines` lines.
@@ -191,16 +199,16 @@ def _moved(sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lin
     return updated
 
 
-def _alike(some: str, other: str) -> tuple[int, int]:
+def _common_prefix_and_suffix(some: str, other: str) -> tuple[int, int]:
     """Return the lengths of the common prefix and the common suffix of two strings, without overlap."""
     max_length = min(len(some), len(other))
-    prefix_length = _largest(max_length, lambda size: other.startswith(some[:size]))
-    return prefix_length, _largest(
+    prefix_length = _find_largest(max_length, lambda size: other.startswith(some[:size]))
+    return prefix_length, _find_largest(
         max_length - prefix_length, lambda size: other.endswith(some[len(some) - size :])
     )
 
 
-def _largest(most: int, holds: Callable[[int], bool]) -> int:
+def _find_largest(most: int, holds: Callable[[int], bool]) -> int:
     """Find by binary search the largest number up to `most` for which `holds` returns true.
 
     `holds` must also return true for all smaller numbers.

@@ -12,9 +12,9 @@ from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
-from vswitchctl.topology.nearest import nearest, one_of
+from vswitchctl.topology.nearest import nearest, suggest_name
 
-Words = tuple[str, str, Path]
+ErrorExplanation = tuple[str, str, Path]
 """A tuple of the error message, the suggested fix, and the keys to append to the error's path."""
 
 KINDS: Final[tuple[tuple[type, str], ...]] = (
@@ -34,13 +34,13 @@ def kind_of(value: Any) -> str:
     return next((words for kind, words in KINDS if isinstance(value, kind)), type(value).__name__)
 
 
-def in_words(details: ErrorDetails) -> Words:
+def explain_validation_error(details: ErrorDetails) -> ErrorExplanation:
     """Return a readable message, a suggested fix and a path suffix for a pydantic error."""
-    explain = _SPEAKERS.get(details["type"])
+    explain = _EXPLAINERS.get(details["type"])
     return explain(details) if explain else (details["msg"][:1].lower() + details["msg"][1:], "", ())
 
 
-def _extra(details: ErrorDetails) -> Words:
+def _explain_unknown_key(details: ErrorDetails) -> ErrorExplanation:
     *parent_path, key = details["loc"]
     return f"unknown key {shown(str(key))}", unknown_key_remedy(tuple(parent_path), str(key)), ()
 
@@ -51,7 +51,7 @@ def _example(loc: Path) -> str:
     return f"{loc[-1]}: {keys[0].options.placeholder if keys else '...'}"
 
 
-def _missing(details: ErrorDetails) -> Words:
+def _explain_missing_key(details: ErrorDetails) -> ErrorExplanation:
     key = details["loc"][-1]
     if isinstance(key, int):
         return (
@@ -63,7 +63,7 @@ def _missing(details: ErrorDetails) -> Words:
     return f"key {shown(key)} is missing", f"add the key, as in '{example}'", ()
 
 
-def _not_text(details: ErrorDetails) -> Words:
+def _explain_not_string(details: ErrorDetails) -> ErrorExplanation:
     value = details["input"]
     remedy = ""
     if isinstance(value, int | float):
@@ -74,7 +74,7 @@ def _not_text(details: ErrorDetails) -> Words:
     return f"expected a string, but found {kind_of(value)}", remedy, ()
 
 
-def _not_name(details: ErrorDetails) -> Words:
+def _explain_invalid_name(details: ErrorDetails) -> ErrorExplanation:
     return (
         f"{shown(details['input'])} is not a valid name",
         "use only the letters a to z, digits, '_', '.' and '-', and start the name with a letter or a digit",
@@ -82,7 +82,7 @@ def _not_name(details: ErrorDetails) -> Words:
     )
 
 
-def _too_long(details: ErrorDetails) -> Words:
+def _explain_too_long(details: ErrorDetails) -> ErrorExplanation:
     limit = details.get("ctx", {}).get("max_length", 0)
     value = details["input"]
     if isinstance(value, str):
@@ -104,7 +104,7 @@ def _too_long(details: ErrorDetails) -> Words:
     )
 
 
-def _too_short(details: ErrorDetails) -> Words:
+def _explain_too_short(details: ErrorDetails) -> ErrorExplanation:
     needed = details.get("ctx", {}).get("min_length")
     example = f", for example {_example(details['loc'])}" if details["loc"][-1] == "to" else ""
     key, count = _last_key(details), details.get("ctx", {}).get("actual_length")
@@ -118,7 +118,7 @@ def _last_key(details: ErrorDetails) -> str:
     return shown(next(step for step in reversed(details["loc"]) if isinstance(step, str)))
 
 
-def _empty(details: ErrorDetails) -> Words:
+def _explain_empty_string(details: ErrorDetails) -> ErrorExplanation:
     if isinstance(details["loc"][-1], int):
         return "the value is an empty string", "write 'node' or 'node:interface'", ()
     return (
@@ -128,28 +128,28 @@ def _empty(details: ErrorDetails) -> Words:
     )
 
 
-def _not_integer(details: ErrorDetails) -> Words:
+def _explain_not_integer(details: ErrorDetails) -> ErrorExplanation:
     value = details["input"]
     text = shown(value) if isinstance(value, str | int | float) else kind_of(value)
-    return f"expected an integer, but found {text}", _range(details["loc"]), ()
+    return f"expected an integer, but found {text}", _suggest_range(details["loc"]), ()
 
 
-def _not_boolean(details: ErrorDetails) -> Words:
+def _explain_not_boolean(details: ErrorDetails) -> ErrorExplanation:
     value = details["input"]
     text = shown(value) if isinstance(value, str | int | float) else kind_of(value)
     return f"expected true or false, but found {text}", "write true or false, without quotes", ()
 
 
-def _range(loc: tuple[str | int, ...]) -> str:
+def _suggest_range(loc: tuple[str | int, ...]) -> str:
     ranges = (declared.describe_range() for declared in declarations_at(loc).keys)
     return next((f"use {text}" for text in ranges if text), "")
 
 
-def _out_of_range(details: ErrorDetails) -> Words:
-    return f"the value {details['input']} is out of range", _range(details["loc"]), ()
+def _explain_out_of_range(details: ErrorDetails) -> ErrorExplanation:
+    return f"the value {details['input']} is out of range", _suggest_range(details["loc"]), ()
 
 
-def _not_mapping(details: ErrorDetails) -> Words:
+def _explain_not_mapping(details: ErrorDetails) -> ErrorExplanation:
     loc = details["loc"]
     example = "write indented 'key: value' lines below this key, or write {key: value}"
     if loc[:1] == ("links",):
@@ -163,7 +163,7 @@ def _not_mapping(details: ErrorDetails) -> Words:
     return f"expected a mapping, but found {kind_of(details['input'])}", example, ()
 
 
-def _not_list(details: ErrorDetails) -> Words:
+def _explain_not_list(details: ErrorDetails) -> ErrorExplanation:
     value = details["input"]
     remedy = (
         f"write [{shown(value, quoted=False)}]"
@@ -173,7 +173,7 @@ def _not_list(details: ErrorDetails) -> Words:
     return f"expected a list, but found {kind_of(value)}", remedy, ()
 
 
-def _not_one_of(details: ErrorDetails) -> Words:
+def _explain_invalid_choice(details: ErrorDetails) -> ErrorExplanation:
     allowed = tuple(
         str(details.get("ctx", {}).get("expected", "")).replace(" or ", ", ").replace("'", "").split(", ")
     )
@@ -191,12 +191,12 @@ def _not_one_of(details: ErrorDetails) -> Words:
         )
     return (
         f"unknown {details['loc'][-1]} {shown(value)}",
-        one_of(str(value), allowed, "the valid values are"),
+        suggest_name(str(value), allowed, "the valid values are"),
         (),
     )
 
 
-def _kind_unknown(details: ErrorDetails) -> Words:
+def _explain_unknown_kind(details: ErrorDetails) -> ErrorExplanation:
     tag = details["input"].get("kind")
     if not isinstance(tag, str):
         return (
@@ -204,10 +204,10 @@ def _kind_unknown(details: ErrorDetails) -> Words:
             f"the kinds are {', '.join(NODE_KINDS)}",
             ("kind",),
         )
-    return f"unknown kind {shown(tag)}", one_of(tag, tuple(NODE_KINDS), "the kinds are"), ("kind",)
+    return f"unknown kind {shown(tag)}", suggest_name(tag, tuple(NODE_KINDS), "the kinds are"), ("kind",)
 
 
-def _kind_missing(details: ErrorDetails) -> Words:
+def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
     node = details["input"]
     misspelt = nearest("kind", node) if isinstance(node, Mapping) else None
     if misspelt is not None:
@@ -232,7 +232,7 @@ NAT_REMEDY: Final = (
 )
 
 
-def _value(details: ErrorDetails) -> Words:
+def _explain_value_error(details: ErrorDetails) -> ErrorExplanation:
     value, error_text = details["input"], str(details.get("ctx", {}).get("error", details["msg"]))
     problem, _, remedy = error_text.partition("; ")
     if isinstance(value, Mapping):
@@ -243,14 +243,14 @@ def _value(details: ErrorDetails) -> Words:
         problem, _, example = error_text.partition(", e.g. ")
         remedy = f"write a value such as {example.split(': ')[0]}" if example else ""
         problem = problem.split(": ")[0]
-        corrected = _corrected(value, details["loc"])
+        corrected = _suggest_address(value, details["loc"])
         if corrected and problem.startswith(("not a subnet", "not an address or subnet")):
             problem = "the subnet address has host bits set"
         remedy = corrected or remedy
     return f"{shown(value)}: {problem}", remedy, ()
 
 
-def _corrected(value: Any, loc: tuple[str | int, ...]) -> str:
+def _suggest_address(value: Any, loc: tuple[str | int, ...]) -> str:
     """Suggest a correction for an invalid address or subnet. Return '' if no correction is known."""
     try:
         if "subnets" in loc or loc[-1] == "to":
@@ -267,29 +267,29 @@ def _corrected(value: Any, loc: tuple[str | int, ...]) -> str:
     return ""
 
 
-_SPEAKERS: Final[Mapping[str, Callable[[ErrorDetails], Words]]] = {
-    "extra_forbidden": _extra,
-    "missing": _missing,
-    "string_type": _not_text,
-    "string_pattern_mismatch": _not_name,
-    "string_too_long": _too_long,
-    "too_long": _too_long,
-    "too_short": _too_short,
-    "string_too_short": _empty,
-    "bool_type": _not_boolean,
-    "int_type": _not_integer,
-    "int_parsing": _not_integer,
-    "int_parsing_size": _not_integer,
-    "int_from_float": _not_integer,
-    "finite_number": _not_integer,
-    "greater_than_equal": _out_of_range,
-    "less_than_equal": _out_of_range,
-    "dict_type": _not_mapping,
-    "model_type": _not_mapping,
-    "model_attributes_type": _not_mapping,
-    "tuple_type": _not_list,
-    "literal_error": _not_one_of,
-    "union_tag_invalid": _kind_unknown,
-    "union_tag_not_found": _kind_missing,
-    "value_error": _value,
+_EXPLAINERS: Final[Mapping[str, Callable[[ErrorDetails], ErrorExplanation]]] = {
+    "extra_forbidden": _explain_unknown_key,
+    "missing": _explain_missing_key,
+    "string_type": _explain_not_string,
+    "string_pattern_mismatch": _explain_invalid_name,
+    "string_too_long": _explain_too_long,
+    "too_long": _explain_too_long,
+    "too_short": _explain_too_short,
+    "string_too_short": _explain_empty_string,
+    "bool_type": _explain_not_boolean,
+    "int_type": _explain_not_integer,
+    "int_parsing": _explain_not_integer,
+    "int_parsing_size": _explain_not_integer,
+    "int_from_float": _explain_not_integer,
+    "finite_number": _explain_not_integer,
+    "greater_than_equal": _explain_out_of_range,
+    "less_than_equal": _explain_out_of_range,
+    "dict_type": _explain_not_mapping,
+    "model_type": _explain_not_mapping,
+    "model_attributes_type": _explain_not_mapping,
+    "tuple_type": _explain_not_list,
+    "literal_error": _explain_invalid_choice,
+    "union_tag_invalid": _explain_unknown_kind,
+    "union_tag_not_found": _explain_missing_kind,
+    "value_error": _explain_value_error,
 }

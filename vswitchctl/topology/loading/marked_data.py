@@ -22,7 +22,7 @@ MAX_NODES = 1_000_000
 One endpoint and its link need about 21 values.
 """
 
-MOST_ENDPOINTS = 45_000
+APPROXIMATE_MAX_ENDPOINTS = 45_000
 """The approximate number of endpoints that a file can contain without exceeding MAX_NODES values."""
 
 MAX_DEPTH = 32
@@ -31,7 +31,7 @@ MAX_DEPTH = 32
 A topology needs 7 levels. The limit keeps recursive functions far below Python's recursion limit of 1,000.
 """
 
-ODD_SPACES = "\u00a0\u2000-\u200a\u202f\u205f\u3000"
+UNICODE_SPACES = "\u00a0\u2000-\u200a\u202f\u205f\u3000"
 """Unicode spaces that look like a normal space, for use in a regular expression's character class.
 
 Such spaces come from some keyboards and from text that is copied from web pages.
@@ -41,7 +41,7 @@ Path = tuple[str | int, ...]
 
 _WORD = re.compile(r"[\w:/-]+")
 
-_UNREADABLE = "[^\t\n\r\x20-\x7e\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
+_UNPRINTABLE = "[^\t\n\r\x20-\x7e\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]"
 """Matches a character that is not printable according to YAML 1.2 (production 1).
 
 The pattern is a plain string, so that it is not compiled until its first use.
@@ -139,7 +139,7 @@ def mark(value: Any, place: Place, depth: int = 0) -> Any:
     return value
 
 
-def moved(data: Any, lines: int) -> Any:
+def shift_lines(data: Any, lines: int) -> Any:
     """Return a copy of the data with all recorded line numbers increased by `lines`."""
 
     def down(place: Place) -> Place:
@@ -148,17 +148,17 @@ def moved(data: Any, lines: int) -> Any:
     if isinstance(data, MarkedDict):
         mapping = MarkedDict(down(data.place))
         for key, item in data.items():
-            mapping.put(key, moved(item, lines), down(data.places[key]))
+            mapping.put(key, shift_lines(item, lines), down(data.places[key]))
         return mapping
     if isinstance(data, MarkedList):
         items = MarkedList(down(data.place))
         for item, place in zip(data, data.places, strict=True):
-            items.put(moved(item, lines), down(place))
+            items.put(shift_lines(item, lines), down(place))
         return items
     return data
 
 
-def has(data: Any, step: str | int) -> bool:
+def has_item(data: Any, step: str | int) -> bool:
     """Check whether `step` is an existing key of a MarkedDict or an existing index of a MarkedList."""
     if isinstance(data, MarkedDict):
         return isinstance(step, str) and step in data
@@ -169,7 +169,7 @@ def place_of(data: Any, path: Path, otherwise: Place) -> Place:
     """Return the file position of the value at `path`, or of the value's nearest existing parent."""
     place = data.place if isinstance(data, MarkedDict | MarkedList) else otherwise
     for step in path:
-        if not has(data, step):
+        if not has_item(data, step):
             break
         place = data.places[step]
         data = data[step]
@@ -201,7 +201,7 @@ def decode(raw: bytes, source: Source) -> str:
         source.error(1, (), "the file is encoded in UTF-16", "save the file as UTF-8")
         raise Unreadable
     if len(raw) > MAX_BYTES:
-        source.error(0, (), *too_large(len(raw)))
+        source.error(0, (), *describe_too_large(len(raw)))
         raise Unreadable
     try:
         return raw.decode("utf-8-sig")
@@ -216,9 +216,9 @@ def decode(raw: bytes, source: Source) -> str:
 def require_text(text: str, source: Source) -> None:
     """Raise Unreadable if the text is empty, is too large, or contains unprintable characters."""
     if len(text) > MAX_BYTES:
-        source.error(0, (), *too_large(len(text)))
+        source.error(0, (), *describe_too_large(len(text)))
         raise Unreadable
-    unprintable = re.search(_UNREADABLE, text)
+    unprintable = re.search(_UNPRINTABLE, text)
     if unprintable:
         line = text.count("\n", 0, unprintable.start()) + 1
         code = f"U+{ord(unprintable.group()):04X}"
@@ -236,7 +236,7 @@ def require_text(text: str, source: Source) -> None:
         raise Unreadable
 
 
-def too_large(size: int) -> tuple[str, str]:
+def describe_too_large(size: int) -> tuple[str, str]:
     """Return the error message and the suggested fix for an oversized document of `size` bytes."""
     limit = MAX_BYTES // 2**20
     return (
@@ -245,12 +245,12 @@ def too_large(size: int) -> tuple[str, str]:
     )
 
 
-def too_many() -> tuple[str, str]:
+def describe_too_many_values() -> tuple[str, str]:
     """Return the error message and the suggested fix for a document with more than MAX_NODES values."""
     return (
         (
             f"the topology is too large: a file can contain at most {MAX_NODES:,} data items. This "
-            f"limit is enough for approximately {MOST_ENDPOINTS:,} endpoints and their links"
+            f"limit is enough for approximately {APPROXIMATE_MAX_ENDPOINTS:,} endpoints and their links"
         ),
         "split the file into several topologies",
     )

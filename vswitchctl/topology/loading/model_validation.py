@@ -19,7 +19,7 @@ from vswitchctl.model.document.declaration import declared_keys, nested_models
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding
-from vswitchctl.topology.loading.error_messages import in_words, kind_of
+from vswitchctl.topology.loading.error_messages import explain_validation_error, kind_of
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import (
     MarkedDict,
@@ -43,11 +43,11 @@ BOOLEAN_KEYS: Final = frozenset(
 NAMED_SECTIONS: Final = tuple(
     name for name, declared in declared_keys(Topology).items() if dict in declared.containers
 )
-EXTENSION: Final = "x-"
+EXTENSION_PREFIX: Final = "x-"
 """Top-level keys with this prefix are ignored, as in Compose files. Users can put YAML anchors there."""
 
 _PLACEHOLDER = "unnamed"
-_ROUNDS = 4
+_MAX_VALIDATION_PASSES = 4
 """The maximum number of validation passes.
 
 Removing a malformed part can reveal more errors. In all known cases, the third pass finds no errors.
@@ -76,20 +76,22 @@ def check_shape(data: Any, place: Place) -> Shape:
         remedy = "start the document with 'name: my-network'"
         return Shape(None, [Finding("error", place.file, place.line or 1, "", message, remedy)])
     data = _without_nulls(data)
-    findings = _booleans(data, place)
+    findings = _find_misplaced_booleans(data, place)
     remaining_data, broken, links = data, set[str](), list(range(_length(data.get("links"))))
-    for _ in range(_ROUNDS):
+    for _ in range(_MAX_VALIDATION_PASSES):
         try:
             topology = Topology.model_validate(remaining_data)
         except ValidationError as error:
             details = error.errors(include_url=False)
             if remaining_data is data:
                 findings += [
-                    finding for detail in details[:MAX_FINDINGS] for finding in _finding(detail, data, place)
+                    finding
+                    for detail in details[:MAX_FINDINGS]
+                    for finding in _convert_error(detail, data, place)
                 ]
             if len(details) > MAX_FINDINGS:
                 return Shape(None, [*findings, Finding("error", place.file, 0, "", *TOO_MANY_ERRORS)])
-            remaining_data, links = _survivors(remaining_data, details, broken, links)
+            remaining_data, links = _remove_malformed_parts(remaining_data, details, broken, links)
         else:
             return Shape(topology, findings, frozenset(broken), tuple(links))
     return Shape(None, findings, frozenset(broken))
@@ -107,7 +109,7 @@ def _without_nulls(data: MarkedDict) -> MarkedDict:
     """
     clean = MarkedDict(data.place)
     for key, value in data.items():
-        if value is None or key.startswith(EXTENSION):
+        if value is None or key.startswith(EXTENSION_PREFIX):
             continue
         if key == "links" and isinstance(value, MarkedDict) and "ends" in value:
             links = MarkedList(value.place)
@@ -117,7 +119,7 @@ def _without_nulls(data: MarkedDict) -> MarkedDict:
     return clean
 
 
-def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
+def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
     """Return an error for each boolean whose key does not accept booleans.
 
     This separate check is needed because pydantic accepts true as the number 1.
@@ -134,7 +136,7 @@ def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
             ]
         elif isinstance(value, bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
             misplaced[path] = value
-    remedies = _remedies(data, misplaced) if misplaced else {}
+    remedies = _suggest_boolean_fixes(data, misplaced) if misplaced else {}
     findings = []
     for path, value in misplaced.items():
         position, word = place_of(data, path, place), str(value).lower()
@@ -144,22 +146,24 @@ def _booleans(data: MarkedDict, place: Place) -> list[Finding]:
     return findings
 
 
-def _remedies(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
+def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
     """Return a suggested fix for each misplaced boolean whose key also rejects the value as a string.
 
     To obtain the suggestions, the function temporarily replaces the booleans with the strings 'true' and
     'false', and validates the data again.
     """
-    containers = [(_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
+    containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
         for container, key, value in containers:
             container[key] = str(value).lower()
         Topology.model_validate(data)
     except ValidationError as error:
         details = error.errors(include_url=False)
-        explanations = ((_document_path(detail, data), in_words(detail)) for detail in details)
+        explanations = (
+            (_document_path(detail, data), explain_validation_error(detail)) for detail in details
+        )
         return {
-            (*path, *inner): _without_value(message, remedy)
+            (*path, *inner): _hint_without_boolean(message, remedy)
             for path, (message, remedy, inner) in explanations
         }
     finally:
@@ -168,7 +172,7 @@ def _remedies(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str
     return {}
 
 
-def _without_value(message: str, remedy: str) -> str:
+def _hint_without_boolean(message: str, remedy: str) -> str:
     """Return a hint for a misplaced boolean that does not suggest the boolean again.
 
     The hint is normally `remedy`. If `remedy` is empty or contains the boolean, as in 'write [true]', the
@@ -179,7 +183,7 @@ def _without_value(message: str, remedy: str) -> str:
     return re.sub(r"^'(true|false)': |, but found a string$", "", message)
 
 
-def _at(data: Any, path: Path) -> Any:
+def _value_at(data: Any, path: Path) -> Any:
     for step in path:
         data = data[step]
     return data
@@ -224,17 +228,17 @@ def _document_path(details: ErrorDetails, data: Any) -> Path:
     return tuple(path)
 
 
-def _finding(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Finding]:
+def _convert_error(details: ErrorDetails, data: MarkedDict, place: Place) -> list[Finding]:
     path = _document_path(details, data)
     if isinstance(details["input"], bool) and not _may_be_boolean(path) and not _is_unknown(path, data):
         return []
-    message, remedy, inner = in_words(details)
+    message, remedy, inner = explain_validation_error(details)
     if details["type"] == "missing" and details["loc"][-1] == "tenant":
         remedy = _tenant_remedy(data.get("tenants"))
     position = place_of(data, (*path, *inner), place)
     findings = [Finding("error", position.file, position.line, path_text((*path, *inner)), message, remedy)]
     if details["type"] == "union_tag_not_found" and inner:
-        findings += _rest_of_node(details, inner[0], data, place)
+        findings += _validate_rest_of_node(details, inner[0], data, place)
     return findings
 
 
@@ -250,7 +254,7 @@ def _tenant_remedy(tenants: Any) -> str:
     return f"choose one of the topology's tenants ({listed}), as in 'tenant: {names[0]}'"
 
 
-def _rest_of_node(
+def _validate_rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
     """Return the remaining errors of a node in which the key 'kind' is misspelt."""
@@ -258,17 +262,19 @@ def _rest_of_node(
     if kind not in NODE_KINDS:
         return []
     try:
-        NODE_KINDS[kind].model_validate({**_without(details["input"], {(misspelt,)}), "kind": kind})
+        NODE_KINDS[kind].model_validate({**_remove_paths(details["input"], {(misspelt,)}), "kind": kind})
     except ValidationError as error:
         node_errors = error.errors(include_url=False)
         located = ({**detail, "loc": (*details["loc"], kind, *detail["loc"])} for detail in node_errors)
         return [
-            finding for detail in located for finding in _finding(cast(ErrorDetails, detail), data, place)
+            finding
+            for detail in located
+            for finding in _convert_error(cast(ErrorDetails, detail), data, place)
         ]
     return []
 
 
-def _survivors(
+def _remove_malformed_parts(
     data: MarkedDict, details: list[ErrorDetails], broken: set[str], links: list[int]
 ) -> tuple[MarkedDict, list[int]]:
     """Return the data without its malformed parts, and the original indexes of the remaining links.
@@ -294,7 +300,7 @@ def _survivors(
             removed_paths.add(path[:1])
         else:
             removed_paths.add(("name",))
-    remaining_data: MarkedDict = _without(data, removed_paths)
+    remaining_data: MarkedDict = _remove_paths(data, removed_paths)
     if "name" not in remaining_data:
         remaining_data.put("name", _PLACEHOLDER, data.place)
     return remaining_data, [
@@ -302,7 +308,7 @@ def _survivors(
     ]
 
 
-def _without(data: Any, gone: set[Path]) -> Any:
+def _remove_paths(data: Any, gone: set[Path]) -> Any:
     """Return a copy of the data without the paths in `gone`.
 
     Unaffected values are shared with the original.
@@ -314,14 +320,14 @@ def _without(data: Any, gone: set[Path]) -> Any:
         mapping = MarkedDict(data.place)
         for key, value in data.items():
             if () not in subpaths.get(key, ()):
-                pruned_value = _without(value, subpaths[key]) if key in subpaths else value
+                pruned_value = _remove_paths(value, subpaths[key]) if key in subpaths else value
                 mapping.put(key, pruned_value, data.places[key])
         return mapping
     if isinstance(data, MarkedList):
         items = MarkedList(data.place)
         for number, value in enumerate(data):
             if () not in subpaths.get(number, ()):
-                pruned_value = _without(value, subpaths[number]) if number in subpaths else value
+                pruned_value = _remove_paths(value, subpaths[number]) if number in subpaths else value
                 items.put(pruned_value, data.places[number])
         return items
     return data

@@ -9,7 +9,7 @@ from typing import Any
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.document.node_change import NodeDocument, is_of
 from vswitchctl.model.topology import EndpointNode
-from vswitchctl.topology.document import Finding, in_order
+from vswitchctl.topology.document import Finding, sort_findings
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, mark
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.policy_file import read_source
@@ -31,7 +31,7 @@ def load_node(
     Raise InvalidTopology with all structural errors of the node. The daemon runs the semantic checks later.
     """
     source = read_source(path)
-    data, links = _parts(source.data, name)
+    data, links = _extract_node_and_links(source.data, name)
     if data is None and not source.findings:
         source.error(
             0,
@@ -43,7 +43,7 @@ def load_node(
             ),
         )
     if data is None or source.findings:
-        raise InvalidTopology(in_order(source.findings))
+        raise InvalidTopology(sort_findings(source.findings))
     topology_data, nodes = MarkedDict(source.place), MarkedDict(source.place)
     place = data.place if isinstance(data, MarkedDict) else source.place
     nodes.put(name, data, place)
@@ -58,9 +58,9 @@ def load_node(
     shape.findings += [finding for finding in expansion.findings if finding.severity == "error"]
     node = shape.topology.nodes.get(name) if shape.topology is not None else None
     if node is not None and not isinstance(node, EndpointNode) and not shape.findings:
-        shape.findings.append(_not_alone(name, node.kind, place))
+        shape.findings.append(_needs_full_apply_error(name, node.kind, place))
     if shape.topology is None or not isinstance(node, EndpointNode) or shape.findings:
-        raise InvalidTopology(in_order(shape.findings))
+        raise InvalidTopology(sort_findings(shape.findings))
     node_links = tuple(link for link in shape.topology.links if is_of(link, name) and link.kind != "vlan")
     return NodeDocument(node=node, links=node_links if node_links or links is not None else None), str(place)
 
@@ -72,7 +72,7 @@ def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) ->
     return tenants or mark({tenant: {} for tenant in stored_tenants()}, file.place)
 
 
-def _parts(data: Any, name: str) -> tuple[Any, Any]:
+def _extract_node_and_links(data: Any, name: str) -> tuple[Any, Any]:
     """Extract the node and the links from a parsed file. Each result is None if the file lacks that part."""
     if not isinstance(data, MarkedDict):
         return data, None
@@ -89,7 +89,7 @@ def _parts(data: Any, name: str) -> tuple[Any, Any]:
     return node, links
 
 
-def _not_alone(name: str, kind: str, place: Place) -> Finding:
+def _needs_full_apply_error(name: str, kind: str, place: Place) -> Finding:
     message = (
         f"node '{name}' cannot be changed without applying the whole topology, because a node of kind "
         f"'{kind}' affects other nodes"

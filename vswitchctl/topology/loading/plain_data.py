@@ -26,7 +26,7 @@ def load_data(data: Mapping[str, Any], sources: Mapping[str, str]) -> Document:
     """
     source = Source(place_of_source(sources.get("topology", "")))
     try:
-        source.data = _placed(mark(data, source.place), sources)
+        source.data = _attach_places(mark(data, source.place), sources)
     except ValueError as error:
         source.error(
             0,
@@ -37,13 +37,13 @@ def load_data(data: Mapping[str, Any], sources: Mapping[str, str]) -> Document:
     return assemble(source)
 
 
-def _placed(data: MarkedDict, sources: Mapping[str, str]) -> MarkedDict:
+def _attach_places(data: MarkedDict, sources: Mapping[str, str]) -> MarkedDict:
     """Attach the file positions in `sources` to the nodes, links and other entries, and return `data`."""
     for section in NAMED_SECTIONS:
         entries = data.get(section)
         if isinstance(entries, MarkedDict):
             for name in list(entries):
-                _put(entries, name, sources.get(f"{section}/{name}"))
+                _place_entry(entries, name, sources.get(f"{section}/{name}"))
                 if section == "nodes":
                     _place_interfaces(name, entries[name], sources)
     links = data.get("links")
@@ -60,10 +60,10 @@ def _place_interfaces(node: str, data: Any, sources: Mapping[str, str]) -> None:
     interfaces = data.get("interfaces") if isinstance(data, MarkedDict) else None
     if isinstance(interfaces, MarkedDict):
         for name in list(interfaces):
-            _put(interfaces, name, sources.get(f"interfaces/{node}:{name}"))
+            _place_entry(interfaces, name, sources.get(f"interfaces/{node}:{name}"))
 
 
-def _put(entries: MarkedDict, name: str, source: str | None) -> None:
+def _place_entry(entries: MarkedDict, name: str, source: str | None) -> None:
     if source is not None:
         place: Place = place_of_source(source)
         entries.put(name, mark(entries[name], place), place)

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.model.state.intent import PolicyChange
-from vswitchctl.topology.document import in_order
+from vswitchctl.topology.document import sort_findings
 from vswitchctl.topology.formats.json_source import read_json
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import place_of_file, read_text
@@ -25,7 +25,7 @@ def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) ->
     the rest of the topology.
     """
     source = read_source(path)
-    data = _entry(source.data, section, name)
+    data = _extract_entry(source.data, section, name)
     if data is None and not source.findings:
         source.error(
             0,
@@ -37,10 +37,10 @@ def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) ->
             ),
         )
     if source.findings:
-        raise InvalidTopology(in_order(source.findings))
-    shape = check_shape(_around(data, section, name, source.place), source.place)
+        raise InvalidTopology(sort_findings(source.findings))
+    shape = check_shape(_wrap_in_topology(data, section, name, source.place), source.place)
     if shape.topology is None or shape.findings:
-        raise InvalidTopology(in_order(shape.findings))
+        raise InvalidTopology(sort_findings(shape.findings))
     place = data.place if isinstance(data, MarkedDict | MarkedList) else source.place
     lines = tuple(rule_place.line for rule_place in data.places) if isinstance(data, MarkedList) else ()
     return PolicyChange(section, name, getattr(shape.topology, section)[name], str(place), lines)
@@ -56,7 +56,7 @@ def read_source(path: FilePath) -> Source:
     return (read_json if format == "json" else read_yaml)(text, source.place.file)
 
 
-def _entry(data: Any, section: str, name: str) -> Any:
+def _extract_entry(data: Any, section: str, name: str) -> Any:
     """Return the ACL or group `name` if `data` is a whole topology. Otherwise return `data` unchanged."""
     if isinstance(data, MarkedDict) and section in data:
         entries = data[section]
@@ -64,7 +64,7 @@ def _entry(data: Any, section: str, name: str) -> Any:
     return data
 
 
-def _around(data: Any, section: str, name: str, place: Place) -> MarkedDict:
+def _wrap_in_topology(data: Any, section: str, name: str, place: Place) -> MarkedDict:
     """Wrap one ACL or group in a minimal topology, so that the model can validate it."""
     entries, topology_data = MarkedDict(place), MarkedDict(place)
     entries.put(name, data, place)

@@ -12,7 +12,7 @@ from vswitchctl.topology.loading.model_validation import Shape
 from vswitchctl.topology.short_forms import Expansion
 
 
-class Placing:
+class SourceLocator:
     """Finds the file and line that define each part of a topology.
 
     The topology differs from the file in three ways. Shorthand syntax is expanded, malformed links are left
@@ -25,7 +25,7 @@ class Placing:
         self._links = shape.links
         self._topology = shape.topology
         nodes = expansion.data.get("nodes") or {}
-        self._uplinks = _made_uplinks(shape.topology, nodes) if shape.topology else {}
+        self._uplinks = _find_generated_uplinks(shape.topology, nodes) if shape.topology else {}
 
     def place(self, path: Path) -> Place:
         """Return the file and the line that declare the part of the topology at `path`."""
@@ -80,7 +80,7 @@ class Placing:
         return path
 
 
-def _made_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
+def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
     """Map each uplink that was generated from a bridge-to-LAN link to the index of that link."""
     return {
         end: number

@@ -25,8 +25,10 @@ _DNS_SERVERS: Final = (
     "list the upstream DNS servers under 'resolvers', because the network's DHCP service also acts as the "
     "DNS server"
 )
-_OF_NETWORK: Final = "move the key '{key}' out of 'dhcp' and into the network, as in '{key}: {example}'"
-_RANGE: Final = _OF_NETWORK.format(key="range", example="10.1.0.100-10.1.0.199")
+_MOVE_TO_NETWORK_HINT: Final = (
+    "move the key '{key}' out of 'dhcp' and into the network, as in '{key}: {example}'"
+)
+_RANGE: Final = _MOVE_TO_NETWORK_HINT.format(key="range", example="10.1.0.100-10.1.0.199")
 _NODE_HOSTS: Final = (
     "use the key 'host' (singular) for this node. The key 'hosts' is valid only for a node of kind 'lan' "
     "or 'overlay'"
@@ -35,8 +37,8 @@ _NODE_HOSTS: Final = (
 _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
     **{(Dhcp, key): _DNS_SERVERS for key in ("dns", "dns_servers", "nameserver", "nameservers")},
     **{(Dhcp, key): _RANGE for key in ("range", "ranges", "pool", "start", "end")},
-    (Dhcp, "reserved"): _OF_NETWORK.format(key="reserved", example="10.1.0.2-10.1.0.9"),
-    (Dhcp, "mtu"): _OF_NETWORK.format(key="mtu", example="9000"),
+    (Dhcp, "reserved"): _MOVE_TO_NETWORK_HINT.format(key="reserved", example="10.1.0.2-10.1.0.9"),
+    (Dhcp, "mtu"): _MOVE_TO_NETWORK_HINT.format(key="mtu", example="9000"),
     **{
         (model, key): "did you mean 'lease_time'?"
         for model in (Dhcp, ClientDhcp)

@@ -18,7 +18,7 @@ from vswitchctl.topology.queries.traffic_classes import (
     ECHO_REPLY,
     ICMP,
     ICMPV6,
-    NUMBERS,
+    PROTOCOL_NUMBERS,
     SOURCE_PORT,
     TCP,
     Span,
@@ -27,10 +27,10 @@ from vswitchctl.topology.queries.traffic_classes import (
 )
 from vswitchctl.topology.queries.vm_references import peer_ends
 
-BITS = {4: 32, 6: 128}
+ADDRESS_BITS = {4: 32, 6: 128}
 """The length of an address in bits, for each IP version."""
 
-OPENED = (ICMP, ICMPV6, TCP)
+PROTOCOLS_WITH_DISTINCT_REPLIES = (ICMP, ICMPV6, TCP)
 """The protocols for which conntrack never treats a reply packet as the start of a new connection."""
 
 Acls = tuple[str, ...]
@@ -59,21 +59,21 @@ class Prefixes:
     def add(self, text: str) -> None:
         """Add a subnet, such as '10.1.0.0/24', or a single address to the set."""
         address, _, length = text.partition("/")
-        version, number = parsed(address)
-        self.put(version, number, int(length) if length else BITS[version])
+        version, number = parse_ip_address(address)
+        self.put(version, number, int(length) if length else ADDRESS_BITS[version])
 
     def put(self, version: int, number: int, length: int) -> None:
-        self._lengths.setdefault((version, length), set()).add(number >> (BITS[version] - length))
+        self._lengths.setdefault((version, length), set()).add(number >> (ADDRESS_BITS[version] - length))
 
     def find(self, version: int, address: int) -> Iterator[tuple[int, int]]:
         """Yield (prefix length, prefix bits) for each subnet that contains the address."""
-        bits = BITS[version]
+        bits = ADDRESS_BITS[version]
         for (prefix_version, length), prefixes in self._lengths.items():
             if prefix_version == version and address >> (bits - length) in prefixes:
                 yield length, address >> (bits - length)
 
 
-def parsed(address: str) -> tuple[int, int]:
+def parse_ip_address(address: str) -> tuple[int, int]:
     """Parse an IP address into (IP version, integer value).
 
     The function avoids the `ipaddress` module, which would dominate the run time for a thousand addresses.
@@ -114,7 +114,7 @@ class Rulings:
         self._masks: dict[Acls, int] = {}
         for acls in dict.fromkeys(interface.acls for interface in topology.endpoints().values()):
             for direction in ("in", "out"):
-                self._rules[acls, direction] = tuple(self._compiled(acls, direction))
+                self._rules[acls, direction] = tuple(self._compile_rules(acls, direction))
             rules = (*self._rules[acls, "in"], *self._rules[acls, "out"])
             self._masks[acls] = sum({rule.peer for rule in rules})
 
@@ -149,21 +149,21 @@ class Rulings:
         ruling = self._known.get(key)
         if ruling is None:
             rules = self._rules[acls, "in" if inward else "out"]
-            ruling = self._known[key] = _ruling(rules, traffic, peer, back=back, tracked=tracked)
+            ruling = self._known[key] = _evaluate_rules(rules, traffic, peer, back=back, tracked=tracked)
         return ruling
 
-    def _compiled(self, acls: Acls, direction: str) -> Iterator[_Rule]:
+    def _compile_rules(self, acls: Acls, direction: str) -> Iterator[_Rule]:
         for acl in acls:
             for number, rule in enumerate(self._topology.acls.get(acl, ()), 1):
                 if rule.direction == direction:
-                    yield self._compiled_rule(acl, number, rule)
+                    yield self._compile_rule(acl, number, rule)
 
-    def _compiled_rule(self, acl: str, number: int, rule: Rule) -> _Rule:
+    def _compile_rule(self, acl: str, number: int, rule: Rule) -> _Rule:
         return _Rule(
             acl,
             number,
             self._bit(rule.peer) if rule.peer.named else 0,
-            NUMBERS.get(str(rule.protocol), rule.protocol),
+            PROTOCOL_NUMBERS.get(str(rule.protocol), rule.protocol),
             {"icmp": (4,), "icmpv6": (6,)}.get(str(rule.protocol), (4, 6)),
             rule.icmp_type,
             spans(rule.ports),
@@ -201,7 +201,9 @@ class Rulings:
             yield text.partition("/")[0]
 
 
-def _ruling(rules: tuple[_Rule, ...], traffic: Traffic, peer: int, *, back: bool, tracked: bool) -> Ruling:
+def _evaluate_rules(
+    rules: tuple[_Rule, ...], traffic: Traffic, peer: int, *, back: bool, tracked: bool
+) -> Ruling:
     """Return the verdict of the rules on one packet. `back` is true if the packet is a reply.
 
     If the first matching rule is stateless, that rule decides without conntrack. Otherwise, a reply is always
@@ -214,7 +216,7 @@ def _ruling(rules: tuple[_Rule, ...], traffic: Traffic, peer: int, *, back: bool
         return Ruling(first_match.allow, first_match.acl, first_match.number)
     if not rules or (back and tracked):
         return Ruling(True, tracked=True)
-    if first_match is None or (back and traffic.protocol in OPENED):
+    if first_match is None or (back and traffic.protocol in PROTOCOLS_WITH_DISTINCT_REPLIES):
         return Ruling(False)
     return Ruling(first_match.allow, first_match.acl, first_match.number, tracked=first_match.allow)
 

@@ -31,7 +31,7 @@ from vswitchctl.model.topology import (
 )
 
 
-class _Moved(NamedTuple):
+class _MigratedLayout(NamedTuple):
     """The nodes and links of a topology after the recorded migrations are applied.
 
     `declared` maps the entity path of each moved link to the path of the original link in the file. `former`
@@ -69,7 +69,7 @@ class Relocation:
         return replace(stored, topology=changed, sources=sources, moves=moved.moves)
 
 
-def relocated(stored: Stored, moves: Iterable[Move]) -> Stored:
+def apply_migrations(stored: Stored, moves: Iterable[Move]) -> Stored:
     """Return the stored topology with each migrated node linked to a bridge of its current host.
 
     The field `former` of the result lists the bridges that the nodes have left.
@@ -77,13 +77,13 @@ def relocated(stored: Stored, moves: Iterable[Move]) -> Stored:
     return Relocation()(stored, tuple(moves))
 
 
-def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
+def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
     moves_by_node = defaultdict[str, list[Move]](list)
     for move in moves:
         if may_move(topology.nodes.get(move.node)):
             moves_by_node[move.node].append(move)
     places = placement(topology)
-    stand_in = StandIns(topology)
+    stand_in = ReplacementBridges(topology)
     links, declared, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
     nodes = dict(topology.nodes)
     for number, link in enumerate(links):
@@ -91,7 +91,7 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
             node = split_end(end)[0]
             if node not in moves_by_node:
                 continue
-            host = whereabouts(moves_by_node[node], places.get(node, ""), switch)
+            host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
             source_host = max((move.number, move.host) for move in moves_by_node[node])[1]
             former_bridge = None if source_host == host else stand_in(switch, source_host)
             if former_bridge is not None:
@@ -104,10 +104,10 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _Moved:
                 if may_move(endpoint) and endpoint.host is not None:
                     nodes[node] = endpoint.model_copy(update={"host": host})
     all_moves = tuple(move for node_moves in moves_by_node.values() for move in node_moves)
-    return _Moved(nodes, tuple(links), declared, frozenset(former), all_moves)
+    return _MigratedLayout(nodes, tuple(links), declared, frozenset(former), all_moves)
 
 
-def whereabouts(moves: Iterable[Move], home: str, base: str) -> str:
+def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
     """Return the current host of a node, which is the destination of the node's last valid migration.
 
     A migration is valid only if the reporting host has had the node at some time. `home` and `base` are the
@@ -123,7 +123,7 @@ def whereabouts(moves: Iterable[Move], home: str, base: str) -> str:
     return next((move.to for move in valid if move.host in visited_hosts), home)
 
 
-def bases(topology: Topology) -> Mapping[str, str]:
+def find_declared_switches(topology: Topology) -> Mapping[str, str]:
     """Map each node to the first switch to which the topology file links the node."""
     switches = dict[str, str]()
     for link in topology.links:
@@ -132,7 +132,7 @@ def bases(topology: Topology) -> Mapping[str, str]:
     return switches
 
 
-class StandIns:
+class ReplacementBridges:
     """An index that finds the bridge which a migrating node will use on its destination host."""
 
     def __init__(self, topology: Topology) -> None:
@@ -166,12 +166,12 @@ class StandIns:
         return candidates[0] if len(candidates) == 1 else None
 
 
-def destinations(topology: Topology, node: str) -> frozenset[str]:
+def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
     """Return the hosts to which a node can migrate, including the node's current host.
 
     A host qualifies if it has a suitable bridge for each link of the node.
     """
-    stand_in = StandIns(topology)
+    stand_in = ReplacementBridges(topology)
     switches = [switch for _, switch, _ in links_of(topology, node)]
     return frozenset(host for host in topology.hosts if all(stand_in(switch, host) for switch in switches))
 
@@ -185,7 +185,7 @@ def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, f
     """
     if host not in topology.hosts:
         return here, frozenset()
-    stand_in = StandIns(topology)
+    stand_in = ReplacementBridges(topology)
     links, nodes, incoming_ends = [], {}, set[str]()
     for link in topology.links:
         for end, switch in link.ways:

@@ -14,7 +14,7 @@ from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.lease_time import DEFAULT_LEASE_TIME
 from vswitchctl.model.topology import EndpointNode, Network, Topology, split_end
 from vswitchctl.topology.addresses.subnet_index import index_subnets
-from vswitchctl.topology.queries.nat import outer_addresses, sharing_routers
+from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_addresses
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
 
 MIN_IPV6_PREFIX: Final = 64
@@ -164,7 +164,11 @@ def _service_addresses(
             yield ServiceAddress(gateways[subnet], subnet, routed=True)
         elif isinstance(subnet, IPv4Network):
             declared = ip_address(options.address) if options.address else None
-            address = declared if declared is not None and declared in subnet else _highest(subnet, taken)
+            address = (
+                declared
+                if declared is not None and declared in subnet
+                else _find_highest_free_address(subnet, taken)
+            )
             if address is not None:
                 yield ServiceAddress(address, subnet, routed=False)
         else:
@@ -174,14 +178,16 @@ def _service_addresses(
 
 def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int]:
     """Return the IPv4 addresses that gateways, NAT and the next hops of NAT routers use in a network."""
-    routers = [topology.routers[router] for router in sharing_routers(topology).get(name, ())]
+    routers = [
+        topology.routers[router] for router in group_routers_by_outside_network(topology).get(name, ())
+    ]
     next_hops = (route.via for router in routers for route in router.routes)
     texts = {network.dhcp.gateway if network.dhcp else None, *network.gateway, *next_hops}
     taken = {int(IPv4Address(text)) for text in texts if text and ":" not in text}
     return taken.union(number for _, number in outer_addresses(topology, name))
 
 
-def _highest(subnet: IPv4Network, taken: Collection[int]) -> AnyAddress | None:
+def _find_highest_free_address(subnet: IPv4Network, taken: Collection[int]) -> AnyAddress | None:
     """Return the subnet's highest host address that is not in `taken`.
 
     Return None if no address is free, or if the subnet is a /31 or /32.

@@ -10,13 +10,13 @@ from vswitchctl.topology.queries.routing import all_routers
 Names = tuple[str, ...]
 
 
-def hashed(*parts: str | int) -> int:
+def hash32(*parts: str | int) -> int:
     """Return a 32-bit hash of the given strings and integers."""
     text = "\0".join(map(str, parts)).encode()
     return int.from_bytes(blake2b(text, digest_size=4).digest(), "big")
 
 
-class Numbers:
+class HashedNumberAllocator:
     """An allocator that assigns unique 32-bit numbers to names.
 
     A name gets its hash value. If that value is already in use, the name gets the next free number.
@@ -36,16 +36,19 @@ class Numbers:
         return True
 
     def of(self, *parts: str | int) -> int:
-        number = hashed(*parts)
+        number = hash32(*parts)
         while number in self._used:
             number = (number + 1) & 0xFFFFFFFF
         self._used.add(number)
         return number
 
 
-def set_numbers(topology: Topology) -> dict[Names, int]:
+def number_acl_sets(topology: Topology) -> dict[Names, int]:
     """Return a stable number for each combination of ACLs in use, by hashing the ACL names."""
-    numbers, nodes = Numbers(), [node for node in topology.nodes.values() if isinstance(node, EndpointNode)]
+    numbers, nodes = (
+        HashedNumberAllocator(),
+        [node for node in topology.nodes.values() if isinstance(node, EndpointNode)],
+    )
     return {
         names: numbers.of(*names)
         for names in sorted(
@@ -56,5 +59,5 @@ def set_numbers(topology: Topology) -> dict[Names, int]:
 
 def router_numbers(topology: Topology) -> dict[str, int]:
     """Return a stable number for each router and each outside network of NAT, by hashing the name."""
-    numbers = Numbers()
+    numbers = HashedNumberAllocator()
     return {name: numbers.of(name) for name in sorted(all_routers(topology))}

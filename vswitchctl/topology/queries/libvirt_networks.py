@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.members import OwnNetwork, libvirt_names, network_bridge, network_uuid
+from vswitchctl.model.state.members import ManagedLibvirtNetwork, libvirt_names, network_bridge, network_uuid
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.members import bridge_for
+from vswitchctl.topology.members import choose_member_bridge
 
 
-def own_networks(host: str, *stored: Stored) -> dict[Owner, OwnNetwork]:
+def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
     """Return the libvirt networks that a host should have, keyed by topology and network.
 
     A host gets the networks of a topology only if the host has a bridge in that topology.
     `intent/allocation.py` prevents duplicate libvirt names. If a duplicate occurs anyway, the first network
     keeps the name.
     """
-    networks, used_names = dict[Owner, OwnNetwork](), set[str]()
+    networks, used_names = dict[Owner, ManagedLibvirtNetwork](), set[str]()
     for entry in sorted(stored, key=lambda entry: entry.topology.name):
         topology = entry.declared
         names = libvirt_names(topology)
@@ -26,9 +26,9 @@ def own_networks(host: str, *stored: Stored) -> dict[Owner, OwnNetwork]:
         mtus = network_mtus(topology)
         place = host if topology.hosts else HOME
         for network, name in names.items():
-            if name not in used_names and bridge_for(topology, network, place) is not None:
+            if name not in used_names and choose_member_bridge(topology, network, place) is not None:
                 used_names.add(name)
-                networks[Owner(topology.name, f"networks/{network}")] = OwnNetwork(
+                networks[Owner(topology.name, f"networks/{network}")] = ManagedLibvirtNetwork(
                     name,
                     network_uuid(topology.name, network),
                     network_bridge(topology.name, network),

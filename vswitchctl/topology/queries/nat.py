@@ -26,7 +26,7 @@ class Target(NamedTuple):
     port: int = 0
 
 
-def sharing_routers(topology: Topology) -> Mapping[str, tuple[str, ...]]:
+def group_routers_by_outside_network(topology: Topology) -> Mapping[str, tuple[str, ...]]:
     """Map each outside network to the routers that use the network for NAT."""
     return _cached_outer_networks(topology.routers)
 
@@ -61,7 +61,7 @@ def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], 
     gateways = {int(IPv4Address(text)) for text in topology.networks[network].gateway if ":" not in text}
     nat_addresses = {
         address
-        for name in sharing_routers(topology).get(network, ())
+        for name in group_routers_by_outside_network(topology).get(network, ())
         for addresses, _ in outer_ranges(topology.routers[name])
         for address in range(addresses.first, addresses.last + 1)
     }
@@ -77,7 +77,7 @@ def outer_owner(topology: Topology, address: str) -> str | None:
     return None
 
 
-def behind(topology: Topology, address: str, protocol: str, port: int) -> Target | None:
+def find_nat_target(topology: Topology, address: str, protocol: str, port: int) -> Target | None:
     """Return the interface to which NAT forwards packets for an outside address and port, or None.
 
     If a port forward has several targets, return the first target.
@@ -125,7 +125,7 @@ def floating_target(topology: Topology, router: Router, address: str) -> Target 
     return _target_at(topology, router, router.floating[address], 0)
 
 
-def lone_addresses(topology: Topology, router: Router) -> dict[str, str]:
+def find_floating_ips_without_forwards(topology: Topology, router: Router) -> dict[str, str]:
     """Map each floating IP to its interface, omitting interfaces that are also targets of a port forward."""
     forwarded = {
         nat_target.end
@@ -141,7 +141,7 @@ def lone_addresses(topology: Topology, router: Router) -> dict[str, str]:
     }
 
 
-def leaves_by_an_endpoint(topology: Topology, router: Router) -> bool:
+def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
     """Return whether a next hop in the router's outside network is an endpoint, such as a firewall VM.
 
     In that case, NAT takes place on the bridge of that endpoint.

@@ -195,12 +195,14 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
             topology.networks[interface.network], interface
         ):
             is_on_link = any(gateway in address.network for address in addresses)
-            if (is_on_link or _is_lone(subnet, addresses)) and gateway.version not in routed_versions:
+            if (
+                is_on_link or _has_only_host_prefixes(subnet, addresses)
+            ) and gateway.version not in routed_versions:
                 routed_versions.add(gateway.version)
                 yield name, "0.0.0.0/0" if gateway.version == 4 else "::/0", str(gateway)
 
 
-def lone_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
+def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
     """Yield (interface, gateway) for each routed subnet in which an interface has only /32 or /128 addresses.
 
     The prefix of such an address does not make the gateway or any other neighbor directly reachable.
@@ -210,7 +212,7 @@ def lone_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, st
         for subnet, gateway, addresses in (
             _addresses_by_gateway(network, interface) if network is not None else ()
         ):
-            if _is_lone(subnet, addresses):
+            if _has_only_host_prefixes(subnet, addresses):
                 yield name, str(gateway)
 
 
@@ -228,7 +230,7 @@ def _addresses_by_gateway(
         yield subnet, gateways[subnet], by_position[position]
 
 
-def _is_lone(subnet: AnyNetwork, own: Sequence[IPv4Interface | IPv6Interface]) -> bool:
+def _has_only_host_prefixes(subnet: AnyNetwork, own: Sequence[IPv4Interface | IPv6Interface]) -> bool:
     """Return whether all of an interface's addresses in a subnet have the prefix length /32 or /128.
 
     The result is false if the interface has no address in the subnet, or if the subnet is itself a /32 or

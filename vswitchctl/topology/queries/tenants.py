@@ -25,7 +25,7 @@ from vswitchctl.topology.queries.vm_references import tenant_of
 
 
 @dataclass(frozen=True)
-class Own:
+class TenantPart:
     """The part of a topology that belongs to one tenant.
 
     `entities` contains the paths of the tenant's entities, such as 'networks/web' or 'qos/slow'. `ends`
@@ -50,7 +50,7 @@ class Own:
         return _is_target_in(text, self.document.networks, self.document.nodes)
 
 
-def own(topology: Topology, tenant: str) -> Own | None:
+def extract_tenant_part(topology: Topology, tenant: str) -> TenantPart | None:
     """Return the part of a topology that belongs to a tenant, or None if the tenant does not exist."""
     if tenant not in topology.tenants:
         return None
@@ -85,7 +85,7 @@ def own(topology: Topology, tenant: str) -> Own | None:
         }
     )
     bridges = {end for link in links for end in link.ends} - ends.keys()
-    return Own(frozenset(_entities(document, ends)), frozenset(ends), frozenset(bridges), document)
+    return TenantPart(frozenset(_entities(document, ends)), frozenset(ends), frozenset(bridges), document)
 
 
 def _nodes(topology: Topology, tenant: str, networks: Collection[str]) -> Iterator[tuple[str, Node]]:

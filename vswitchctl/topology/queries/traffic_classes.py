@@ -12,8 +12,8 @@ from vswitchctl.model.topology import Topology
 ICMP, TCP, UDP, SCTP, ICMPV6 = 1, 6, 17, 132, 58
 """The IP protocol numbers that IANA has assigned."""
 
-NUMBERS = {"tcp": TCP, "udp": UDP, "sctp": SCTP, "icmp": ICMP, "icmpv6": ICMPV6}
-WITH_PORTS = {"tcp": TCP, "udp": UDP, "sctp": SCTP}
+PROTOCOL_NUMBERS = {"tcp": TCP, "udp": UDP, "sctp": SCTP, "icmp": ICMP, "icmpv6": ICMPV6}
+PROTOCOLS_WITH_PORTS = {"tcp": TCP, "udp": UDP, "sctp": SCTP}
 
 ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
 """The ICMP types of the echo request and the echo reply for each IP version (RFC 792, RFC 4443)."""
@@ -56,7 +56,7 @@ class Traffic:
 FRAME = Traffic("frame", 0)
 
 
-def kinds_of_traffic(*topologies: Topology) -> tuple[Traffic, ...]:
+def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
     """Return the traffic classes that the ACL rules of the given topologies distinguish.
 
     The classes are common to all topologies, so that their verdicts can be compared. One class represents
@@ -77,7 +77,7 @@ def kinds_of_traffic(*topologies: Topology) -> tuple[Traffic, ...]:
         }
     )
     traffic = [Traffic("icmp", version, ICMP if version == 4 else ICMPV6) for version in versions]
-    for protocol_name, number in WITH_PORTS.items():
+    for protocol_name, number in PROTOCOLS_WITH_PORTS.items():
         protocol_rules = [rule for rule in rules if _number(rule) == number]
         if protocol_rules or number == TCP:
             classes = list(_port_classes(protocol_name, protocol_rules))
@@ -86,7 +86,9 @@ def kinds_of_traffic(*topologies: Topology) -> tuple[Traffic, ...]:
                 for name, port, spans in classes
                 for version in versions
             ]
-    other_protocols = {_number(rule) for rule in rules if type(_number(rule)) is int} - set(NUMBERS.values())
+    other_protocols = {_number(rule) for rule in rules if type(_number(rule)) is int} - set(
+        PROTOCOL_NUMBERS.values()
+    )
     traffic += [
         Traffic(f"ip {protocol}", version, int(protocol))
         for protocol in sorted(other_protocols, key=int)
@@ -116,7 +118,7 @@ def _rules_in_use(topologies: Iterable[Topology]) -> Iterator[Rule]:
 
 
 def _number(rule: Rule) -> int | str:
-    return NUMBERS.get(str(rule.protocol), rule.protocol)
+    return PROTOCOL_NUMBERS.get(str(rule.protocol), rule.protocol)
 
 
 def spans(ports: Iterable[int | str]) -> frozenset[Span]:
@@ -151,12 +153,12 @@ def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, 
         remainder_label = "other" if len(classes) > 1 else ""
         yield (
             f"{word} {_spans_text(parts) if matching_lists else remainder_label}".strip(),
-            _stands_for(parts),
+            _choose_sample_port(parts),
             tuple(parts),
         )
 
 
-def _stands_for(parts: Collection[Span]) -> int:
+def _choose_sample_port(parts: Collection[Span]) -> int:
     """Return the lowest nonzero port in the ranges, to represent the ranges in a sample packet.
 
     Port 0 accepts no connections, so it is returned only if the ranges contain no other port.
@@ -164,10 +166,10 @@ def _stands_for(parts: Collection[Span]) -> int:
     return next((max(first, 1) for first, last in parts if last > 0), 0)
 
 
-SHOWN_SPANS = 3
+MAX_SHOWN_SPANS = 3
 
 
 def _spans_text(parts: list[Span]) -> str:
     texts = [str(first) if first == last else f"{first}-{last}" for first, last in parts]
-    more = len(texts) - SHOWN_SPANS
-    return ",".join(texts[:SHOWN_SPANS]) + (f",+{more}" if more > 0 else "")
+    more = len(texts) - MAX_SHOWN_SPANS
+    return ",".join(texts[:MAX_SHOWN_SPANS]) + (f",+{more}" if more > 0 else "")

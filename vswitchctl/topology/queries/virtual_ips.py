@@ -32,14 +32,14 @@ def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
     return ((name, ip_network(text)) for name, text in texts if text is not None)
 
 
-def floating_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
+def find_virtual_ip_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
     """Map each network to the sorted ranges of virtual IPs that lie in its routed subnets."""
     routers = router_of(topology)
     ranges_by_network: dict[str, set[AnyNetwork]] = defaultdict(set)
     subnets = cache(lambda name: routed_subnets(topology.networks[name]))
     for name, addresses in allowed_addresses(topology):
         if name in routers and name in topology.networks:
-            ranges_by_network[name].update(inside_subnets(addresses, subnets(name)))
+            ranges_by_network[name].update(intersect_with_subnets(addresses, subnets(name)))
     return {
         network: tuple(
             sorted(ranges, key=lambda prefix: (prefix.version, int(prefix.network_address), prefix.prefixlen))
@@ -49,7 +49,7 @@ def floating_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork, ...]]:
     }
 
 
-def inside_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork]) -> list[AnyNetwork]:
+def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork]) -> list[AnyNetwork]:
     """Return the intersection of the prefix `addresses` with each subnet that the prefix overlaps.
 
     The intersection of two overlapping prefixes is always the longer prefix.
@@ -78,7 +78,7 @@ def possible_holders(topology: Topology, network: str, address: str) -> tuple[st
     return tuple(sorted(declaring | allowed)) if allowed - declaring else ()
 
 
-def floating_last(topology: Topology, end: str) -> tuple[str, ...]:
+def sort_virtual_ips_last(topology: Topology, end: str) -> tuple[str, ...]:
     """Return the addresses of an interface, with the virtual IPs last in each IP version."""
     interface = topology.interface(end)
     if interface is None:

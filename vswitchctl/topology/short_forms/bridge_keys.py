@@ -133,7 +133,7 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
         bridges.add(bridge)
         for name, key in interface_keys.items():
             if key.bridge not in (None, bridge):
-                expansion.report(key.origin, *_conflict(node, name, device, bridge))
+                expansion.report(key.origin, *_describe_conflict(node, name, device, bridge))
                 expansion.omit_link()
     if keys.of_node and keys.of_node.bridge not in (None, *bridges) and not keys.of_interfaces:
         _warn_of_unused(expansion, node, keys.of_node, has_interfaces=bool(names))
@@ -152,7 +152,7 @@ def _warn_of_unused(expansion: Expansion, node: str, key: BridgeKey, *, has_inte
     expansion.report(key.origin, message, remedy, "warning")
 
 
-def _conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:
+def _describe_conflict(node: str, interface: str, device: str, bridge: str | None) -> tuple[str, str]:
     """Return the error message and suggested fix for a `bridge` key that conflicts with an existing link."""
     end = shown(f"{node}:{interface}")
     if interface == device:

@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterator
 from typing import Any, Final, NamedTuple, TypeGuard
 
 from vswitchctl.model.topology import NAME
-from vswitchctl.topology.checks.subject import MOST_GUESSES
+from vswitchctl.topology.checks.subject import MAX_SUGGESTIONS
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding, Severity
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, mark, path_text
-from vswitchctl.topology.nearest import one_of
+from vswitchctl.topology.nearest import suggest_name
 
 MAX_NAME_LENGTH: Final = 63
 ENDPOINT_KINDS: Final = ("namespace", "tun", "vm")
@@ -56,7 +56,7 @@ class Expansion:
         self.too_large = False
         self.origins: dict[Path, Path] = {}
         """Maps the path of each generated entry or key to the path of the shorthand that produced it."""
-        self._guesses = 0
+        self._suggestion_count = 0
 
     def report(self, origin: Origin, message: str, remedy: str, severity: Severity = "error") -> None:
         """Add an error or a warning about the shorthand key at `origin`."""
@@ -71,8 +71,8 @@ class Expansion:
 
         The search is slow, so the number of suggestions is limited.
         """
-        self._guesses += 1
-        return one_of(name, known, introduction) if self._guesses <= MOST_GUESSES else ""
+        self._suggestion_count += 1
+        return suggest_name(name, known, introduction) if self._suggestion_count <= MAX_SUGGESTIONS else ""
 
     def entries(self, section: str) -> list[tuple[str, MarkedDict]]:
         """Return the entries of a section that are mappings. Model validation reports the other entries."""
@@ -98,7 +98,7 @@ class Expansion:
 
     def add_link(self, first: str, second: str, origin: Origin) -> None:
         """Append a generated link after the user's links, so that the user's links keep their indexes."""
-        links = self._own_links(origin.place)
+        links = self._mutable_links(origin.place)
         if links is not None:
             self.origins["links", len(links)] = origin.path
             links.put(mark({"ends": [first, second]}, origin.place), origin.place)
@@ -107,7 +107,7 @@ class Expansion:
         """Record that a link is missing because of an error that has been reported."""
         self.broken.add("links/omitted")
 
-    def _own_links(self, place: Place) -> MarkedList | None:
+    def _mutable_links(self, place: Place) -> MarkedList | None:
         """Return a modifiable copy of the `links` section, or None if the section is malformed."""
         written: Any = self.data.get("links")
         if written is not self.written.get("links"):

@@ -80,7 +80,7 @@ class HostBridges:
             if prefix is None and self._declared[host]:
                 return self._declared[host]
             if name in self._host_of or name in self._expansion.data["nodes"]:
-                self._report_taken(name, host, origin)
+                self._report_name_conflict(name, host, origin)
                 return []
             keys = {"kind": "bridge", "host": host} if host else {"kind": "bridge"}
             self.added[node][name] = mark(keys, origin.place)
@@ -89,14 +89,14 @@ class HostBridges:
         self._full_names[(prefix or DEFAULT_PREFIX) + label] = name
         return [name]
 
-    def _report_taken(self, name: str, host: str, origin: Origin) -> None:
+    def _report_name_conflict(self, name: str, host: str, origin: Origin) -> None:
         self.incomplete = True
         other_host = self._host_of.get(name)
         if other_host == HOME:
             return  # The existing bridge has no `host` key, and a later check reports that error.
         owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
         message = (
-            f"cannot add the bridge '{name}' for {_describe(host)}, because the name is already used by "
+            f"cannot add the bridge '{name}' for {_describe_host(host)}, because the name is already used by "
             f"{owner}"
         )
         keys = f"kind: bridge, host: {host}" if host else "kind: bridge"
@@ -177,7 +177,7 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
     return bridges
 
 
-def _describe(host: str) -> str:
+def _describe_host(host: str) -> str:
     return f"host '{host}'" if host else "the host"
 
 
@@ -284,7 +284,7 @@ def _link_bridges(
             expansion.add_link(candidates[0], node, origin)
             continue
         message = (
-            f"{_describe(host)} has several bridges that node '{node}' could be linked to: "
+            f"{_describe_host(host)} has several bridges that node '{node}' could be linked to: "
             f"{list_some(candidates)}"
         )
         remedy = f"choose a bridge by adding a link under 'links', as in {{ends: [{candidates[0]}, {node}]}}"

@@ -49,22 +49,26 @@ def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
         mapping = schema["properties"][key]
         mapping["additionalProperties"] = {"anyOf": [mapping["additionalProperties"], _NULL]}
         one_name = {**name, "not": {"const": ALL}} if key == "hosts" else name
-        schema["properties"][key] = _key(mapping.pop("title"), description, mapping, names, one_name)
+        schema["properties"][key] = _property_schema(
+            mapping.pop("title"), description, mapping, names, one_name
+        )
     for definition in definitions.values():
         if "tenant" in definition.get("required", ()):
             definition["required"].remove("tenant")
             definition["properties"]["tenant"]["description"] = _TENANT
             if not definition["required"]:
                 del definition["required"]
-    definitions["Interface"]["properties"]["bridge"] = _key("Bridge", _INTERFACE_BRIDGE, name, _NULL)
+    definitions["Interface"]["properties"]["bridge"] = _property_schema(
+        "Bridge", _INTERFACE_BRIDGE, name, _NULL
+    )
     for kind, model in NODE_KINDS.items():
         keys = definitions[model.__name__]["properties"]
-        keys["bridge"] = _key("Bridge", _NODE_BRIDGE, name, _NULL)
+        keys["bridge"] = _property_schema("Bridge", _NODE_BRIDGE, name, _NULL)
         if kind in SPANNING_KINDS:
-            keys["hosts"] = _key("Hosts", _NODE_HOSTS, {"const": ALL}, names, name, _NULL)
+            keys["hosts"] = _property_schema("Hosts", _NODE_HOSTS, {"const": ALL}, names, name, _NULL)
             prefix = {**name, "maxLength": MAX_PREFIX_LENGTH}
-            keys["bridge_prefix"] = _key("Bridge Prefix", _PREFIX, prefix, _NULL)
+            keys["bridge_prefix"] = _property_schema("Bridge Prefix", _PREFIX, prefix, _NULL)
 
 
-def _key(title: str, description: str, *forms: dict[str, Any]) -> dict[str, Any]:
+def _property_schema(title: str, description: str, *forms: dict[str, Any]) -> dict[str, Any]:
     return {"title": title, "description": description, "anyOf": list(forms)}

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_NODES, Place, too_large, too_many
+from vswitchctl.topology.loading.marked_data import (
+    MAX_BYTES,
+    MAX_NODES,
+    Place,
+    describe_too_large,
+    describe_too_many_values,
+)
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin
 
 
@@ -26,7 +32,7 @@ def check_size(expansion: Expansion) -> None:
         elif isinstance(value, list):
             pending += value
     if values > MAX_NODES or characters > MAX_BYTES:
-        message, remedy = too_many() if values > MAX_NODES else too_large(characters)
+        message, remedy = describe_too_many_values() if values > MAX_NODES else describe_too_large(characters)
         origin = Origin((), Place(expansion.data.place.file))
         expansion.report(
             origin,

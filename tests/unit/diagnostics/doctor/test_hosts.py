@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.diagnostics.doctor.hosts import findings, followers, problem_texts, split_text
+from vswitchctl.diagnostics.doctor.hosts import (
+    describe_split_brain,
+    findings,
+    group_hosts_by_cluster,
+    problem_texts,
+)
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import HostView
 
@@ -60,8 +65,8 @@ def test_servers_are_found_by_ipv6_addresses_too() -> None:
         "hv2": (OTHER, "[2001:db8::2]:6644"),
         "hv4": ("ssl:[2001:db8::2]:6641", ""),
     }
-    assert followers(followed) == {ONE: ("hv1",), OTHER: ("hv2", "hv4")}
-    assert split_text({"hv1": followed["hv1"]}) == ""
+    assert group_hosts_by_cluster(followed) == {ONE: ("hv1",), OTHER: ("hv2", "hv4")}
+    assert describe_split_brain({"hv1": followed["hv1"]}) == ""
 
 
 @pytest.mark.parametrize(

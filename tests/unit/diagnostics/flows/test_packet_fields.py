@@ -7,13 +7,13 @@ import pytest
 from vswitchctl.diagnostics.flows.packet_fields import (
     MAX_TEXT_LENGTH,
     compatible,
-    headers_of,
-    known_of,
+    headers_to_known_fields,
+    parse_headers,
     protocol_word,
 )
 from vswitchctl.diagnostics.flows.would_match import known_fields
-from vswitchctl.diagnostics.tracing.connection_state import state_of
-from vswitchctl.diagnostics.tracing.conntrack_entries import of_connection
+from vswitchctl.diagnostics.tracing.connection_state import normalise_ct_state
+from vswitchctl.diagnostics.tracing.conntrack_entries import match_conntrack_entry
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline.trace_text import headers
 
@@ -31,7 +31,7 @@ from vswitchctl.pipeline.trace_text import headers
     ],
 )
 def test_headers(text: str, found: dict[str, str]) -> None:
-    assert headers_of(text) == found
+    assert parse_headers(text) == found
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_headers(text: str, found: dict[str, str]) -> None:
 )
 def test_what_is_no_packet_is_refused(text: str, message: str) -> None:
     with pytest.raises(UserError) as refused:
-        headers_of(text)
+        parse_headers(text)
     assert message in str(refused.value)
 
 
@@ -82,14 +82,19 @@ SEEN = {
 )  # fmt: skip
 def test_what_was_seen_may_be_what_was_asked(asked: str, fits: bool) -> None:
     """Of a header that was not seen, as the kernel tells only some, nobody knows."""
-    assert compatible(known_of(SEEN), known_fields([asked])) == fits
+    assert compatible(headers_to_known_fields(SEEN), known_fields([asked])) == fits
 
 
 def test_states_as_people_write_them() -> None:
-    assert state_of("est") == state_of("+est+trk") == state_of("est|trk") == "est|trk"
-    assert state_of("+est+rpl-new+trk") == "est|rpl|trk"
+    assert (
+        normalise_ct_state("est")
+        == normalise_ct_state("+est+trk")
+        == normalise_ct_state("est|trk")
+        == "est|trk"
+    )
+    assert normalise_ct_state("+est+rpl-new+trk") == "est|rpl|trk"
     with pytest.raises(UserError, match="'estt' is not a conntrack state"):
-        state_of("estt")
+        normalise_ct_state("estt")
 
 
 def test_an_echo_is_known_by_its_ends() -> None:
@@ -97,10 +102,10 @@ def test_an_echo_is_known_by_its_ends() -> None:
         "icmp,orig=(src=10.1.0.11,dst=10.1.0.99,id=77,type=8,code=0),"
         "reply=(src=10.1.0.99,dst=10.1.0.11,id=77,type=0,code=0),zone=1"
     )
-    assert of_connection(text, ("1", "10.1.0.11", "10.1.0.99", "8", "0")) == ("est|trk", 0)
-    assert of_connection(text, ("1", "10.1.0.99", "10.1.0.11", "0", "0")) == ("est|rpl|trk", 0)
-    assert of_connection(text, ("1", "10.1.0.12", "10.1.0.99", "8", "0")) is None
-    assert of_connection(text, ("58", "10.1.0.11", "10.1.0.99", "8", "0")) is None
+    assert match_conntrack_entry(text, ("1", "10.1.0.11", "10.1.0.99", "8", "0")) == ("est|trk", 0)
+    assert match_conntrack_entry(text, ("1", "10.1.0.99", "10.1.0.11", "0", "0")) == ("est|rpl|trk", 0)
+    assert match_conntrack_entry(text, ("1", "10.1.0.12", "10.1.0.99", "8", "0")) is None
+    assert match_conntrack_entry(text, ("58", "10.1.0.11", "10.1.0.99", "8", "0")) is None
 
 
 MAC, NONE = "02:00:00:00:00:01", "00:00:00:00:00:00"
@@ -114,10 +119,10 @@ def test_neighbour_discovery_has_one_of_the_printed_options(kind: int, source: s
         f"icmp6,in_port=3,dl_src={MAC},dl_dst=33:33:ff:00:00:01,ipv6_src=fe80::1,ipv6_dst=ff02::1:ff00:1,"
         f"icmp_type={kind},icmp_code=0,nd_target=fe80::2,nd_sll={source},nd_tll={target}"
     )
-    packet = known_of(headers(printed))
+    packet = headers_to_known_fields(headers(printed))
     assert compatible(packet, known_fields([f"icmp6,icmpv6_type={kind}"]))
     assert not compatible(packet, known_fields([f"icmp6,icmpv6_type={271 - kind}"]))
 
 
 def test_a_hexadecimal_port_becomes_decimal() -> None:
-    assert headers_of("tcp,tcp_dst=0x50") == {"tcp": "", "tcp_dst": "80"}
+    assert parse_headers("tcp,tcp_dst=0x50") == {"tcp": "", "tcp_dst": "80"}

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.diagnostics.flows.packet_hits import hits
+from vswitchctl.diagnostics.flows.packet_hits import find_hit_flows
 from vswitchctl.diagnostics.flows.would_match import known_fields
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline import fields as f
@@ -41,7 +41,7 @@ pairs = st.builds(lambda value, mask: (value & mask, mask), st.integers(0, 3), s
 
 @given(st.lists(st.builds(Rule, st.integers(1, 5), pairs, pairs), max_size=12), st.integers(0, 3))
 def test_the_flow_that_is_hit_is_never_left_out(rules: list[Rule], port: int) -> None:
-    found = hits([rule.flow for rule in rules], known_fields([f"tcp,tcp_dst={port}"], whole=True))
+    found = find_hit_flows([rule.flow for rule in rules], known_fields([f"tcp,tcp_dst={port}"], whole=True))
     wanted = set()
     for acl in range(4):
         matching = [rule for rule in rules if rule.matches(port, acl)]
@@ -69,7 +69,7 @@ def test_a_conjunction_is_hit_where_each_of_its_conditions_is_met() -> None:
     ]
 
     def hit(packet: str) -> frozenset[bytes]:
-        return hits([verdict, rest, other, *clauses], known_fields([packet], whole=True))
+        return find_hit_flows([verdict, rest, other, *clauses], known_fields([packet], whole=True))
 
     assert hit("tcp,ip_src=0.0.0.1,tcp_dst=81") == {verdict.key, other.key}
     assert hit("tcp,ip_src=0.0.0.3,tcp_dst=81") == {rest.key, other.key}

@@ -9,16 +9,16 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.samples.compiled_example import compiled
-from vswitchctl.compiler.compile import compile_topology, provisional
-from vswitchctl.diagnostics.flows.dump import FlowReads
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
+from vswitchctl.diagnostics.flows.dump import SharedFlowReader
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.query import (
     FlowViewer,
     FoundFlow,
     Selection,
-    counted,
-    differences,
-    in_order,
+    find_drift,
+    sort_and_paginate,
+    with_zero_counters,
 )
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.intent.allocation import allocate_tags
@@ -41,12 +41,12 @@ def ask(compiled: tuple[HostNames, DesiredState], **asked: object) -> list[FlowV
     selection, viewer = Selection(query, names), FlowViewer(names, desired.cookies)
     fits = {bridge: selection.on(bridge, desired.flows[bridge].whole.items()) for bridge in selection.bridges}
     found = (
-        FoundFlow(bridge, counted(key, value))
+        FoundFlow(bridge, with_zero_counters(key, value))
         for bridge in selection.bridges
         for key, value in desired.flows[bridge].whole.items()
         if fits[bridge](key, value)
     )
-    return [viewer.view(one) for one in in_order(found, query, {})]
+    return [viewer.view(one) for one in sort_and_paginate(found, query, {})]
 
 
 def test_everything_and_its_order(compiled: tuple[HostNames, DesiredState]) -> None:
@@ -146,11 +146,11 @@ def test_drift(compiled: tuple[HostNames, DesiredState]) -> None:
     there[keys[1]] = desired[keys[1]][:8] + b"\0\x05" + desired[keys[1]][10:]
     stale = b"\xfa" + keys[2][1:]
     there |= {stale: desired[keys[2]], b"\xfa\0\x05": bytes(len(desired[keys[2]]))}
-    found = differences(desired, (counted(*item) for item in there.items()))
+    found = find_drift(desired, (with_zero_counters(*item) for item in there.items()))
     assert {flow.key: drift for flow, drift in found} == {
         keys[0]: "missing", keys[1]: "differs", stale: "stale",
     }  # fmt: skip
-    assert not list(differences(desired, (counted(*item) for item in desired.items())))
+    assert not list(find_drift(desired, (with_zero_counters(*item) for item in desired.items())))
 
 
 def test_rates_come_from_the_switchs_own_clock_and_order_flows(
@@ -161,7 +161,7 @@ def test_rates_come_from_the_switchs_own_clock_and_order_flows(
     before = {("br-a", key): CountedFlow(key, value, 10, 600, 1.0) for key, value in items}
     after = [CountedFlow(key, value, 10 + 4 * n, 600, 3.0) for n, (key, value) in enumerate(items)]
     query = FlowQuery(sort="rate", limit=2)
-    found = in_order([FoundFlow("br-a", flow) for flow in after], query, before)
+    found = sort_and_paginate([FoundFlow("br-a", flow) for flow in after], query, before)
     views = [FlowViewer(names, desired.cookies, before).view(one) for one in found]
     assert [(view.packets_per_second, view.bytes_per_second) for view in views] == [(4.0, 0.0), (2.0, 0.0)]
 
@@ -194,7 +194,7 @@ def test_every_flow_of_the_examples_has_words() -> None:
         assert document.topology is not None
         stored = Stored(document.topology, 1, allocate_tags(document.topology, {}))
         desired = compile_topology(stored, Facts(), load_apps())
-        desired = compile_topology(stored, provisional(desired, Facts()), load_apps())
+        desired = compile_topology(stored, with_placeholder_ofports(desired, Facts()), load_apps())
         for table in desired.flows.values():
             for key, value in table.whole.items():
                 said = describe(CountedFlow(key, value, 0, 0, 0.0)[:2])  # type: ignore[arg-type]
@@ -217,12 +217,12 @@ class Switch:
         assert self.gate.wait(30)
         if bridge == "gone":
             raise Unreachable("no session")
-        return (counted(b"%d" % number, b""),)
+        return (with_zero_counters(b"%d" % number, b""),)
 
 
 def test_a_hundred_queries_at_once_are_one_read() -> None:
     switch = Switch()
-    reads = FlowReads(switch.read, lambda: switch.moment)
+    reads = SharedFlowReader(switch.read, lambda: switch.moment)
     with ThreadPoolExecutor(101) as pool:
         first = pool.submit(reads, "br-a")
         assert switch.begun.acquire(timeout=30)
@@ -234,7 +234,7 @@ def test_a_hundred_queries_at_once_are_one_read() -> None:
 
 def test_who_comes_after_a_change_gets_a_read_of_its_own_and_an_error_is_everybodys() -> None:
     switch = Switch()
-    reads = FlowReads(switch.read, lambda: switch.moment)
+    reads = SharedFlowReader(switch.read, lambda: switch.moment)
     with ThreadPoolExecutor(4) as pool:
         early = pool.submit(reads, "br-a")
         assert switch.begun.acquire(timeout=30)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from vswitchctl.cluster.api_errors import Reply, error_in
+from vswitchctl.cluster.api_errors import Reply, error_from_problem
 from vswitchctl.cluster.silent_host import silent_host
 from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.diagnostics.health.underlay_layout import layout_of
@@ -17,7 +17,7 @@ from vswitchctl.features.lan.health_vlans import MAX_PEERS, judge_vlans, select_
 from vswitchctl.features.lan.peer_readiness import peer_state
 from vswitchctl.features.tunnels.health import TunnelGroup, judge_tunnels
 from vswitchctl.model.state.bond import BondMember, BondState
-from vswitchctl.model.state.host_facts import Echo
+from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import PortKey
@@ -163,7 +163,12 @@ def replied(result):
         (b"", 2, "in-sync", (False, True)),
         (b"", 1, "in-sync", (False, False)),
         (b"", 0, "applying", (False, False)),
-        (error_in(Problem(type="about:blank", title="Not Found", status=404)), 2, "in-sync", (True, False)),
+        (
+            error_from_problem(Problem(type="about:blank", title="Not Found", status=404)),
+            2,
+            "in-sync",
+            (True, False),
+        ),
         (Unreachable("no reply"), 2, "in-sync", (False, False)),
     ],
 )
@@ -195,7 +200,9 @@ def test_a_new_tunnel_has_time_to_come_up(has_worked, is_overdue, health):
 @pytest.mark.parametrize(("address", "limit"), [("192.0.2.{}/24", 1350), ("2001:db8::{}/64", 1330)])
 def test_a_small_mtu_blocks_the_packets_that_do_not_fit_into_the_tunnel(address, limit):
     group = TunnelGroup(*site(address=address), "hv1", "hv2", 4789, [PortKey("br-hv1", "hv2")])
-    (view,) = judge_tunnels("hv1", [group], {group.address: Echo(answers=True, whole=False, largest=1400)})
+    (view,) = judge_tunnels(
+        "hv1", [group], {group.address: PingResult(answers=True, whole=False, largest=1400)}
+    )
     assert [blockage.larger_than for blockage in view.blocks] == [limit]
-    (view,) = judge_tunnels("hv1", [group], {group.address: Echo(answers=False, whole=False)})
+    (view,) = judge_tunnels("hv1", [group], {group.address: PingResult(answers=False, whole=False)})
     assert view.health == "ok"

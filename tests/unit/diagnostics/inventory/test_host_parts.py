@@ -13,7 +13,7 @@ import pytest
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.diagnostics.inventory.declared import DeclaredService
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
-from vswitchctl.model.state.hosts import Question, Report, StoredHost
+from vswitchctl.model.state.hosts import PeerRequest, Report, StoredHost
 from vswitchctl.model.state.intent import Intent, Stored, Unconfirmed
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
@@ -95,7 +95,7 @@ class Site:
         site = self
 
         class Peers:
-            def ask_all(self, question: Question, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
+            def ask_all(self, question: PeerRequest, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
                 assert question.path == "/api/v1/topologies:parts"
                 assert own not in hosts
                 return {host: site.answer(host) for host in hosts}

@@ -15,10 +15,10 @@ from tests.support.samples.many_vms import FEW, HOSTS, MANY
 from tests.support.samples.many_vms import stored as among_vms
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.inventory.mac_table import mac_views
-from vswitchctl.drivers.conntrack.dump import FEW_ZONES
+from vswitchctl.drivers.conntrack.dump import MAX_SEPARATE_DUMPS
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.features.conntrack.views import ConnectionService
-from vswitchctl.features.qos.views import KINDS
+from vswitchctl.features.qos.views import METER_SLOT_KINDS
 from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.resources import DesiredState, Owner
@@ -82,7 +82,7 @@ def test_a_zone_is_asked_for_by_itself_and_what_is_of_no_other_is_left_out(compi
     (view,) = switch.find(protocol="tcp")
     assert (view.interface, view.tenant, view.network, view.acls) == ("web:eth0", "red", "red-web", ("web",))
     assert view.source is not None and view.source.endswith("office.yaml:10")
-    assert FEW_ZONES > 1
+    assert MAX_SEPARATE_DUMPS > 1
 
 
 @pytest.mark.parametrize(
@@ -202,7 +202,8 @@ def test_every_slot_of_a_meter_has_its_word() -> None:
     """The app numbers them; here they are named in that order."""
     slots = {
         qos.RATE_FROM: ("out", "rate"), qos.PACKETS_FROM: ("out", "packets"), qos.RATE_TO: ("in", "rate"),
-        qos.PACKETS_TO: ("in", "packets"), storm_control.TO_ALL: ("out", "broadcast"),
-        storm_control.TO_GROUPS: ("out", "multicast"), storm_control.TO_UNKNOWN: ("out", "unknown-unicast"),
+        qos.PACKETS_TO: ("in", "packets"), storm_control.BROADCAST_SLOT: ("out", "broadcast"),
+        storm_control.MULTICAST_SLOT: ("out", "multicast"),
+        storm_control.UNKNOWN_UNICAST_SLOT: ("out", "unknown-unicast"),
     }  # fmt: skip
-    assert dict(enumerate(KINDS)) == slots
+    assert dict(enumerate(METER_SLOT_KINDS)) == slots

@@ -22,7 +22,7 @@ from tests.support.samples.acl_lan import lan
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import Tenants, since, top
 from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES, table
-from vswitchctl.diagnostics.telemetry.rates import CACHE_INTERVAL, CounterReads
+from vswitchctl.diagnostics.telemetry.rates import CACHE_INTERVAL, CounterCache
 from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
@@ -148,7 +148,7 @@ def test_who_asks_within_a_second_shares_a_read() -> None:
             raise Unreachable("it is silent")
         return BridgeCounts(moment=clock[0])
 
-    reads = CounterReads(counters, lambda: clock[0])
+    reads = CounterCache(counters, lambda: clock[0])
     for _ in range(3):
         assert reads(["a", "silent"]).keys() == {"a"}
     assert read == ["a", "silent"], "a bridge that does not answer is not asked again at once, either"
@@ -169,7 +169,7 @@ def test_who_comes_while_a_read_is_under_way_has_its_reading() -> None:
         assert go_on.wait(DEADLINE)
         return BridgeCounts()
 
-    reads = CounterReads(counters, lambda: 100.0)
+    reads = CounterCache(counters, lambda: 100.0)
     with ThreadPoolExecutor(8) as pool:
         asked = [pool.submit(reads, ["a"]) for _ in range(8)]
         assert begun.wait(DEADLINE)
@@ -253,7 +253,7 @@ def test_a_bridge_may_be_removed_during_a_read() -> None:
         reads([])
         return BridgeCounts(moment=100.0)
 
-    reads = CounterReads(counters, lambda: 100.0)
+    reads = CounterCache(counters, lambda: 100.0)
     reads(["a"])
     reads(["a"], not_before=101.0)
     assert reads([]) == {}

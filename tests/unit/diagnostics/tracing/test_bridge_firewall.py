@@ -40,7 +40,7 @@ def sentence(*ends: str, packet: str = "icmp,nw_dst=10.1.0.2", delivered: bool =
     source, to = (Sender(stored, f"{end}:eth0", "br", 1, via="lan0" if end == "b" else "") for end in ends)
     way = Way(packet=packet, bridge="br", verdict="delivered", sentence="it does", hops=())
     view = TraceView(source=source.end, to=to.end, sentence="it does", delivered=delivered, forth=way)
-    return bridge_firewall.with_remark(view, source, to, "hv1").sentence
+    return bridge_firewall.add_firewall_warning(view, source, to, "hv1").sentence
 
 
 @pytest.fixture(autouse=True)

@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.tracing.hosts import names_of
+from vswitchctl.diagnostics.tracing.hosts import build_host_names
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import BridgeView, PortView
@@ -59,7 +59,7 @@ def test_another_host_s_bridge_is_meant_where_both_have_one_of_that_name() -> No
         towards={near: "br-2"},
     )
     common = {"topology": "net", "status": Status.IN_SYNC}
-    far = names_of(
+    far = build_host_names(
         [BridgeView(name="br-2", kind="bridge", datapath="netdev", **common)],
         [
             PortView(

@@ -9,11 +9,11 @@ import pytest
 from tests.support.samples.dropped_packets import entered, names
 from vswitchctl.diagnostics.tracing.entry import sender_at
 from vswitchctl.diagnostics.tracing.live_drops import (
-    INTERVAL,
-    Growth,
+    POLL_INTERVAL,
+    DroppingFlow,
     PreviousDump,
     headers_of_drop,
-    is_for_no_other,
+    is_flood_without_receivers,
 )
 from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
 from vswitchctl.errors import NotFound, UserError
@@ -105,7 +105,9 @@ TRACED = Traced(
 
 def test_the_kernels_datapath_tells_a_subnet_and_not_an_address_that_nothing_used() -> None:
     flow = Megaflow("u", KEY, 11, 0, 1, "drop")
-    kernels, own = (headers_of_drop(Growth(kind, flow, 1, 1, 1), TRACED) for kind in ("system", "netdev"))
+    kernels, own = (
+        headers_of_drop(DroppingFlow(kind, flow, 1, 1, 1), TRACED) for kind in ("system", "netdev")
+    )
     assert kernels == {"icmp": "", "dl_src": "02:00:00:00:00:01", "nw_src": "10.1.0.64/26"}
     assert own["nw_src"] == "10.1.0.64" and "nw_dst" in own, "the userspace one has the first packet's"
 
@@ -121,12 +123,12 @@ def flooded(*ports: int, to: str = "33:33:00:00:00:02", priority: int = 90) -> T
 
 
 def test_a_flood_in_a_network_without_another_port_is_no_drop() -> None:
-    assert is_for_no_other(flooded(1), 1)
-    assert not is_for_no_other(flooded(1, 2), 1), "what was for port 2 was dropped"
-    assert not is_for_no_other(flooded(2), 1)
-    assert not is_for_no_other(flooded(1, to="02:00:00:00:00:09"), 1), "a MAC that no port has"
-    assert not is_for_no_other(flooded(priority=0), 1), "from outside the tree"
-    assert not is_for_no_other(TRACED, 1), "it came to no flood"
+    assert is_flood_without_receivers(flooded(1), 1)
+    assert not is_flood_without_receivers(flooded(1, 2), 1), "what was for port 2 was dropped"
+    assert not is_flood_without_receivers(flooded(2), 1)
+    assert not is_flood_without_receivers(flooded(1, to="02:00:00:00:00:09"), 1), "a MAC that no port has"
+    assert not is_flood_without_receivers(flooded(priority=0), 1), "from outside the tree"
+    assert not is_flood_without_receivers(TRACED, 1), "it came to no flood"
 
 
 @pytest.mark.parametrize(
@@ -169,6 +171,6 @@ def test_what_was_dropped_before_is_not_dropped_now() -> None:
     assert grown(look, 2.0, flow(1000)) == []
     assert grown(look, 4.0, flow(1010)) == [("x", 10, 10, 2.0)]
     assert grown(look, 5.0, flow(1015), flow(0, "new")) == [("x", 5, 15, 1.0), ("new", 1, 1, 1.0)]
-    assert grown(look, 5.1, flow(1015), flow(3, "new")) == [("new", 3, 4, INTERVAL)]
-    assert grown(look, 6.0, flow(2)) == [("x", 3, 18, INTERVAL)], "made anew: it and the first packet"
+    assert grown(look, 5.1, flow(1015), flow(3, "new")) == [("new", 3, 4, POLL_INTERVAL)]
+    assert grown(look, 6.0, flow(2)) == [("x", 3, 18, POLL_INTERVAL)], "made anew: it and the first packet"
     assert look.new("system", iter([flow(5)]), 7.0) == [], "another datapath is looked at for the first time"

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from tests.support.samples.dropped_packets import entered, names
-from vswitchctl.diagnostics.flows.packet_fields import headers_of
+from vswitchctl.diagnostics.flows.packet_fields import parse_headers
 from vswitchctl.diagnostics.tracing.entry import find_sender
-from vswitchctl.diagnostics.tracing.packet import OUTSIDE, first_packet, in_network
+from vswitchctl.diagnostics.tracing.packet import OUTSIDE_MAC, first_packet, with_vlan_network
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.trace_text import flow_text
@@ -19,9 +19,9 @@ A, B = "02:00:00:00:00:01", "02:00:00:00:00:02"
 
 def packet(source: str, to: str | None, packet: str = "", **asked: Any) -> str:
     request = TraceRequest(source=source, to=to, packet=packet, **asked)
-    given = headers_of(packet)
+    given = parse_headers(packet)
     there = None if to is None else find_sender(names(), to)
-    return flow_text(first_packet(request, given, in_network(entered(source), given), there).fields)
+    return flow_text(first_packet(request, given, with_vlan_network(entered(source), given), there).fields)
 
 
 @pytest.mark.parametrize(
@@ -37,10 +37,10 @@ def packet(source: str, to: str | None, packet: str = "", **asked: Any) -> str:
         (("a", "b"), {"protocol": "any"}, f"dl_src={A},dl_dst={B},dl_type=0x88b5"),
         (("a", None, "arp,arp_op=1"), {}, f"arp,dl_src={A},dl_dst=ff:ff:ff:ff:ff:ff,arp_op=1"),
         (("wan", "a", "ip_src=10.1.0.9"), {"protocol": "tcp", "port": 80},
-         f"tcp,dl_vlan=100,dl_src={OUTSIDE},dl_dst={A},nw_src=10.1.0.9,nw_dst=10.1.0.1,nw_ttl=64,"
+         f"tcp,dl_vlan=100,dl_src={OUTSIDE_MAC},dl_dst={A},nw_src=10.1.0.9,nw_dst=10.1.0.1,nw_ttl=64,"
          "tcp_src=50000,tcp_dst=80"),
         (("lan0", "a", "ip_src=10.1.0.9"), {},
-         f"icmp,dl_src={OUTSIDE},dl_dst={A},nw_src=10.1.0.9,nw_dst=10.1.0.1,nw_ttl=64,icmp_type=8"),
+         f"icmp,dl_src={OUTSIDE_MAC},dl_dst={A},nw_src=10.1.0.9,nw_dst=10.1.0.1,nw_ttl=64,icmp_type=8"),
         (("p-ab", "a", "ip_src=10.1.0.2,dl_src=02:00:00:00:00:02"), {},
          f"icmp,dl_vlan=1,dl_src={B},dl_dst={A},nw_src=10.1.0.2,nw_dst=10.1.0.1,nw_ttl=64,icmp_type=8"),
     ],

@@ -11,11 +11,11 @@ from vswitchctl.diagnostics.verification.expected_matrix import (
     ExpectedMatrix,
     Why,
     deciding_entity,
-    ends_of,
-    in_words,
+    explain_verdict,
+    select_endpoints,
 )
-from vswitchctl.diagnostics.verification.sample import chosen
-from vswitchctl.diagnostics.verification.view import surprises
+from vswitchctl.diagnostics.verification.sample import choose_sample
+from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
 
@@ -45,9 +45,9 @@ def test_a_rule_is_named_with_its_direction() -> None:
         zip([one.name for one in implied.traffic], implied.verdicts("b:eth0", "a:eth0"), strict=True)
     )
     a, b = implied.endpoints["a:eth0"], implied.endpoints["b:eth0"]
-    assert in_words(there["icmp"], b, a) == "rule 1 of ACL web denies the packet"
-    assert in_words(there["tcp 80"], b, a) == "allowed by rule 2 of ACL web"
-    assert in_words(there["tcp other"], b, a) == "no ACL rule of endpoint a:eth0 allows the packet"
+    assert explain_verdict(there["icmp"], b, a) == "rule 1 of ACL web denies the packet"
+    assert explain_verdict(there["tcp 80"], b, a) == "allowed by rule 2 of ACL web"
+    assert explain_verdict(there["tcp other"], b, a) == "no ACL rule of endpoint a:eth0 allows the packet"
     assert deciding_entity(there["tcp other"], b, a) == "interfaces/a:eth0"
     assert deciding_entity(there["icmp"], b, a) == "acls/web"
 
@@ -155,36 +155,39 @@ def test_a_thousand_endpoints_cost_what_their_classes_cost() -> None:
 def test_a_sample_has_a_pair_of_every_two_classes() -> None:
     implied = ExpectedMatrix(thousand(200))
     ends = list(implied.endpoints)
-    every = chosen(implied, ends, ends, 10**6)
+    every = choose_sample(implied, ends, ends, 10**6)
     assert every.words == "" and len(every.questions) == every.of > 100_000
-    some = chosen(implied, ends, ends, 50_000)
+    some = choose_sample(implied, ends, ends, 50_000)
     assert some.of == every.of and "one endpoint pair is tested from each group to each group" in some.words
     pairs = {(implied.class_of[one.source], implied.class_of[one.to]) for one in some.questions}
     wanted = {(implied.class_of[one.source], implied.class_of[one.to]) for one in every.questions}
     assert pairs == wanted
-    few = chosen(implied, ends, ends, 100)
+    few = choose_sample(implied, ends, ends, 100)
     assert 50 < len(few.questions) <= 100
     assert "too many packets to test (" in few.words and " packets), so only 1 of every " in few.words
 
 
 def test_names_stand_for_endpoints() -> None:
     implied = ExpectedMatrix(pair())
-    assert ends_of(implied, "a") == ends_of(implied, "a:eth0") == ["a:eth0"]
+    assert select_endpoints(implied, "a") == select_endpoints(implied, "a:eth0") == ["a:eth0"]
     assert (
-        ends_of(implied, "lan") == ends_of(implied, "red") == ends_of(implied, None) == ["a:eth0", "b:eth0"]
+        select_endpoints(implied, "lan")
+        == select_endpoints(implied, "red")
+        == select_endpoints(implied, None)
+        == ["a:eth0", "b:eth0"]
     )
     with pytest.raises(NotFound, match=r"'rad'.*did you mean 'red'"):
-        ends_of(implied, "rad")
+        select_endpoints(implied, "rad")
 
 
 def test_expectations_are_held_against_the_rest_of_the_file() -> None:
     together = {"expect": {"reachable": [["a:eth0", "b:eth0"]]}}
-    assert list(surprises(ExpectedMatrix(pair()))) == []
-    assert list(surprises(ExpectedMatrix(pair(**together)))) == []
-    apart = list(surprises(ExpectedMatrix(pair(expect={"reachable": []}))))
+    assert list(find_unmet_expectations(ExpectedMatrix(pair()))) == []
+    assert list(find_unmet_expectations(ExpectedMatrix(pair(**together)))) == []
+    apart = list(find_unmet_expectations(ExpectedMatrix(pair(expect={"reachable": []}))))
     assert [(one.source, one.to, one.expected) for one in apart] == [
         ("a:eth0", "b:eth0", False),
         ("b:eth0", "a:eth0", False),
     ]
-    closed = list(surprises(ExpectedMatrix(pair(rule(action="deny"), **together))))
+    closed = list(find_unmet_expectations(ExpectedMatrix(pair(rule(action="deny"), **together))))
     assert [(one.source, one.to, one.expected) for one in closed] == [("b:eth0", "a:eth0", True)]

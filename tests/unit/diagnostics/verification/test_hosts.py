@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.state.hosts import Question
+from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.common import Status
@@ -43,7 +43,7 @@ class Far:
         self.silent = {"hv3"}
         self.asked: list[tuple[str, str]] = []
 
-    def ask(self, host: str, question: Question) -> Reply:
+    def ask(self, host: str, question: PeerRequest) -> Reply:
         what = question.path.removeprefix("/api/v1")
         self.asked.append((host, what))
         if host in self.silent:
@@ -93,7 +93,7 @@ def test_hosts_are_asked_side_by_side() -> None:
     """None of them answers before the other one is asked, too."""
 
     class Together(Far):
-        def ask(self, host: str, question: Question) -> Reply:
+        def ask(self, host: str, question: PeerRequest) -> Reply:
             both.wait(SECONDS)
             return super().ask(host, question)
 

@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 from openflow_apps.acl.app import Acl
 from tests.support.samples.acl_lan import lan
 from tests.support.simulation.policies import document
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.errors import Conflict
-from vswitchctl.features.acl.compile_rules import AclSets, acl_rules, distinct
-from vswitchctl.features.acl.flow_budget import MAX_FLOWS_PER_ACL, acl_costs, over_budget
+from vswitchctl.features.acl.compile_rules import AclSets, acl_rules, remove_covered_terms
+from vswitchctl.features.acl.flow_budget import MAX_FLOWS_PER_ACL, acl_costs, check_acl_costs
 from vswitchctl.intent.allocation import ZONES, allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.device_claims import Claims
 from vswitchctl.intent.rows import to_part
@@ -34,9 +34,9 @@ from vswitchctl.pipeline.cookies import cookie, resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO
 from vswitchctl.pipeline.zones import zone_uses
-from vswitchctl.reconcile.reused_zones import Handover, Zones, one_of_each
+from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
 from vswitchctl.topology.loading.marked_data import Path, Place
-from vswitchctl.topology.queries.hashed_numbers import set_numbers
+from vswitchctl.topology.queries.hashed_numbers import number_acl_sets
 
 ALLOW = {"direction": "in", "action": "allow"}
 
@@ -49,7 +49,7 @@ def flows(topology: Topology) -> FlowTable:
         zones=allocate_zones(topology, {}, ()),
         meters=allocate_meters(topology, {}),
     )
-    facts = provisional(compile_topology(stored, Facts(), load_apps()), Facts())
+    facts = with_placeholder_ofports(compile_topology(stored, Facts(), load_apps()), Facts())
     return compile_topology(stored, facts, load_apps()).flows["br"]
 
 
@@ -59,7 +59,7 @@ def taken(*zones: int) -> set[tuple[str, int]]:
 
 
 def acl_sets(topology: Topology) -> tuple[AclSet, ...]:
-    return AclSets()(topology, set_numbers(topology))
+    return AclSets()(topology, number_acl_sets(topology))
 
 
 def rule_flows(acl_set: AclSet) -> list[Flow]:
@@ -119,9 +119,9 @@ def test_an_acl_that_costs_too_much_is_refused_with_the_rule_that_does() -> None
     addresses = [f"10.{1 + (n >> 16)}.{n >> 8 & 255}.{n & 255}/32" for n in range(MAX_FLOWS_PER_ACL)]
     groups = {"g": {"addresses": addresses}}
     rule = {**ALLOW, "from": {"group": "g"}}
-    assert [str(f) for f in over_budget(acl_costs(lan({"a": [rule]}, groups=groups)), place)] == []
+    assert [str(f) for f in check_acl_costs(acl_costs(lan({"a": [rule]}, groups=groups)), place)] == []
     topology = lan({"b": [ALLOW], "a": [ALLOW, rule]}, groups=groups)
-    assert [str(finding) for finding in over_budget(acl_costs(topology), place)] == [
+    assert [str(finding) for finding in check_acl_costs(acl_costs(topology), place)] == [
         (
             "lan.yaml:9: error: acls.a: the ACL needs 10001 flows, but the limit is 10000. Rule 2 "
             "(lan.yaml:11) is the largest rule and needs 10000 flows; combine individual addresses "
@@ -217,7 +217,11 @@ def test_an_address_inside_another_is_left_out_and_neighbours_stay_apart() -> No
         AddressTerm(4, 3, full),
         AddressTerm(4, 5, full),
     ]
-    assert distinct(terms) == [AddressTerm(4, 0, full - 3), AddressTerm(4, 4, full), AddressTerm(4, 5, full)]
+    assert remove_covered_terms(terms) == [
+        AddressTerm(4, 0, full - 3),
+        AddressTerm(4, 4, full),
+        AddressTerm(4, 5, full),
+    ]
 
 
 def test_zones_are_kept_and_no_other_topology_s() -> None:
@@ -268,5 +272,5 @@ def test_zones_that_are_in_use_when_the_daemon_starts_are_left_alone() -> None:
 
 
 def test_a_bridge_of_each_datapath_flushes() -> None:
-    assert one_of_each({"a": "netdev", "b": "system", "c": "netdev"}) == ["a", "b"]
-    assert one_of_each({}) == []
+    assert pick_bridge_per_datapath({"a": "netdev", "b": "system", "c": "netdev"}) == ["a", "b"]
+    assert pick_bridge_per_datapath({}) == []

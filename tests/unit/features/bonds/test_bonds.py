@@ -14,7 +14,7 @@ from tests.support.samples.host_facts import healthy
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology
 from vswitchctl.diagnostics.doctor import findings
-from vswitchctl.drivers.ovsdb.bonds import without_link
+from vswitchctl.drivers.ovsdb.bonds import link_down_status
 from vswitchctl.intent.allocation import claims
 from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.host_device import DeviceUse
@@ -160,7 +160,7 @@ def test_an_uplink_is_down_once_none_of_its_devices_works(
         SimpleNamespace(link_state=[state] if state else [], ofport=[number] if number else [])
         for state, number in members
     ]
-    assert without_link(rows) is down
+    assert link_down_status(rows) is down
 
 
 def test_a_lan_makes_bonds_on_all_of_its_hosts() -> None:

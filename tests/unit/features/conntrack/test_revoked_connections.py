@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.features.conntrack.revoked_connections import revoked, tightened, zones_by_acls
+from vswitchctl.features.conntrack.revoked_connections import (
+    find_revoked_connections,
+    find_tightened_zones,
+    zones_by_acls,
+)
 from vswitchctl.intent.allocation import allocate_zones
 from vswitchctl.model.state.conntrack import FROM_PORT, Connection
 from vswitchctl.model.state.intent import Stored
@@ -21,7 +25,7 @@ def stream(zone: int, port: int, source: str = "10.0.0.2", mark: int = 0) -> Con
 
 def concerned(before: Topology | None, now: Topology) -> set[str]:
     stored = Stored(now, 1, {}, zones=allocate_zones(now, {}, ()))
-    found = tightened(before, now, zones_by_acls(stored, "hv1"))
+    found = find_tightened_zones(before, now, zones_by_acls(stored, "hv1"))
     assert all(stored.zones[end] == zone for zone, end in found.items())
     return set(found.values())
 
@@ -51,7 +55,9 @@ def test_what_no_rule_would_let_begin_is_ended() -> None:
         stream(1, 5, "10.0.0.9"),
         stream(1, 6, mark=FROM_PORT),
     )
-    found = revoked(topology, {1: "a:i"}, [kept, port, source, outward, stream(2, 6), stream(1, 6, mark=1)])
+    found = find_revoked_connections(
+        topology, {1: "a:i"}, [kept, port, source, outward, stream(2, 6), stream(1, 6, mark=1)]
+    )
     assert list(found) == [port, source], (
         "what goes out is open, zone 2 is another's, and one has ended already"
     )
@@ -59,4 +65,4 @@ def test_what_no_rule_would_let_begin_is_ended() -> None:
 
 def test_a_peer_known_by_its_mac_leaves_it_to_the_switch() -> None:
     topology = lan(a=[allow(ports=[5], **{"from": {"interface": "c:i"}})])
-    assert not list(revoked(topology, {1: "a:i"}, [stream(1, 5)]))
+    assert not list(find_revoked_connections(topology, {1: "a:i"}, [stream(1, 5)]))

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.separate_acls import allow, lan
-from vswitchctl.features.conntrack.zone_limits import LOOK_SECONDS, ZoneLimiter, shares
+from vswitchctl.features.conntrack.zone_limits import UPDATE_INTERVAL, ZoneLimiter, calculate_zone_limits
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.reconcile.diff import Delta
@@ -30,13 +30,13 @@ def tenants_of(interfaces: int) -> dict[int, str]:
 
 @pytest.mark.parametrize("table", [1000, KERNEL, USERSPACE])
 def test_a_tenant_alone_has_the_whole_table(table: int) -> None:
-    assert shares(table, dict.fromkeys(range(1, 9), "red"), {}) == {}
+    assert calculate_zone_limits(table, dict.fromkeys(range(1, 9), "red"), {}) == {}
 
 
 def test_a_router_with_nat_may_have_all_of_its_tenants_part() -> None:
     tenants, used = {1: "red", 2: "red", 3: "blue"}, {1: 60_000, 2: 10}
-    assert shares(KERNEL, tenants, used)[1] == KERNEL // 8
-    found = shares(KERNEL, tenants, used, routers={1})
+    assert calculate_zone_limits(KERNEL, tenants, used)[1] == KERNEL // 8
+    found = calculate_zone_limits(KERNEL, tenants, used, routers={1})
     assert KERNEL // 8 < 60_000 < found[1] <= KERNEL // 2 and found[1] + found[2] <= KERNEL // 2
 
 
@@ -55,7 +55,7 @@ def test_a_router_with_nat_may_have_all_of_its_tenants_part() -> None:
     ],
 )
 def test_idle_interfaces_have_equal_parts(table: int, interfaces: int, each: int | None) -> None:
-    found = shares(table, tenants_of(interfaces), {})
+    found = calculate_zone_limits(table, tenants_of(interfaces), {})
     assert {found.get(zone) for zone in range(1, interfaces + 1)} == {each}
 
 
@@ -67,7 +67,7 @@ def test_half_of_the_table_is_left_in_whatever_order_a_tenant_fills_its_interfac
     tenants, chance = tenants_of(interfaces), random.Random(interfaces)
     used = dict.fromkeys(tenants, 0)
     for _ in range(100):
-        found = shares(table, tenants, used)
+        found = calculate_zone_limits(table, tenants, used)
         assert found[500] == table // 8
         for zone in chance.sample(range(1, interfaces + 1), (interfaces + 3) // 4):
             used[zone] = chance.choice([max(used[zone], found[zone]), used[zone] // 2])
@@ -77,18 +77,18 @@ def test_half_of_the_table_is_left_in_whatever_order_a_tenant_fills_its_interfac
 def test_a_busy_server_among_idle_interfaces_soon_has_what_it_needs() -> None:
     tenants, used = tenants_of(50), {1: 0}
     for _ in range(3):
-        used[1] = shares(KERNEL, tenants, used)[1]
+        used[1] = calculate_zone_limits(KERNEL, tenants, used)[1]
     assert used[1] == BUSY
 
 
 def test_the_others_of_its_tenant_keep_a_part_of_their_own() -> None:
     used = dict.fromkeys(range(1, 5), BUSY)
-    assert min(shares(KERNEL, tenants_of(50), used).values()) >= KERNEL // 4 // 50
+    assert min(calculate_zone_limits(KERNEL, tenants_of(50), used).values()) >= KERNEL // 4 // 50
 
 
 def test_what_is_open_when_an_interface_is_added_stays() -> None:
     used = dict.fromkeys(range(1, 5), BUSY)
-    found = shares(KERNEL, tenants_of(5), used)
+    found = calculate_zone_limits(KERNEL, tenants_of(5), used)
     assert [found[zone] for zone in used] == [BUSY] * 4
     assert found[5] == KERNEL // 4 // 5
 
@@ -104,7 +104,7 @@ def test_limits_are_read_again_for_other_interfaces_or_a_new_switch_and_not_for_
     def reads(pass_changes: PassChanges) -> bool:
         asked.clear()
         watcher.passed(Pass(), Pass(changes=1), pass_changes)
-        assert 0 < watcher._look() <= LOOK_SECONDS
+        assert 0 < watcher._look() <= UPDATE_INTERVAL
         return "dpctl/ct-get-limits" in asked
 
     bridges = {"br": SimpleNamespace(datapath_type="netdev", far=False)}

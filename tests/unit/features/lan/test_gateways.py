@@ -13,10 +13,10 @@ from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from tests.support.simulation.flow_tables import Frame
 from tests.support.simulation.physical_switch import SiteFabric
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.telemetry.derive_events import derive_events
-from vswitchctl.features.lan.gateway_hosts import MAX_ANSWERING, lan_gateways, mark
-from vswitchctl.features.lan.stopped_standbys import stopped
+from vswitchctl.features.lan.gateway_hosts import MAX_GATEWAY_HOSTS, lan_gateways, mark
+from vswitchctl.features.lan.stopped_standbys import find_stopped_standbys
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.events import EventKind
@@ -57,7 +57,7 @@ def site(count: int = 4, **trunks: dict[str, int]) -> Topology:
 def host(topology: Topology, number: int, heard: tuple[int, ...]) -> DesiredState:
     """What a host is to hold that hears these others."""
     stored, facts = allocated(topology), Facts(host=f"h{number}")
-    facts = provisional(compile_topology(stored, facts, load_apps()), facts)
+    facts = with_placeholder_ofports(compile_topology(stored, facts, load_apps()), facts)
     marks = frozenset(mark(topology.name, f"u{other}") for other in heard)
     return compile_topology(stored, replace(facts, heard=dict.fromkeys(facts.ofports, marks)), load_apps())
 
@@ -88,7 +88,7 @@ def test_a_standby_without_a_daemon_is_passed_over() -> None:
         (third, marks[1:], True, []),
         (second, marks[1:], False, []),
     ):
-        assert list(stopped(topology, host, heard, lambda _, there=answers: there)) == expected
+        assert list(find_stopped_standbys(topology, host, heard, lambda _, there=answers: there)) == expected
 
 
 def test_a_route_by_a_lan_of_all_hosts_is_valid() -> None:
@@ -98,7 +98,7 @@ def test_a_route_by_a_lan_of_all_hosts_is_valid() -> None:
 def test_few_hosts_of_many_send_heartbeats() -> None:
     topology = site(40)
     orders, watched = lan_gateways(topology, wires(topology))
-    assert {len(order) for order in orders.values()} == {MAX_ANSWERING} == {len(watched)}
+    assert {len(order) for order in orders.values()} == {MAX_GATEWAY_HOSTS} == {len(watched)}
     assert set(watched.values()) == {"dmz"}
 
 

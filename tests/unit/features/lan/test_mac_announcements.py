@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.support.simulation.compiled import allocated, compiled_with_ports
-from vswitchctl.compiler.compile import provisional
-from vswitchctl.features.lan.mac_announcements import Entry, LanEntries, MovedLanEntries
+from vswitchctl.compiler.compile import with_placeholder_ofports
+from vswitchctl.features.lan.mac_announcements import LanEntries, LanEntry, MovedLanEntries
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts, ObservedOvs
 from vswitchctl.model.topology import Topology
@@ -45,7 +45,7 @@ def site(uplinks: Collection[str] = HOSTS, lan: str = "rack") -> Stored:
     return allocated(Topology.model_validate(data))
 
 
-def moved(before: Stored, now: Stored) -> list[Entry]:
+def moved(before: Stored, now: Stored) -> list[LanEntry]:
     return LanEntries(now).moved(LanEntries(before))
 
 
@@ -54,9 +54,9 @@ def test_a_relay_and_the_return_of_an_uplink_move_the_macs_behind_them() -> None
     down = replace(whole, failed=frozenset({("br-hv3", "up-hv3")}))
     (relayed,) = moved(whole, down)
     assert relayed.switch == "br-hv3" and relayed.uplink in ("up-hv1", "up-hv2")
-    assert moved(down, whole) == [Entry("web", "br-hv3", "up-hv3")]
+    assert moved(down, whole) == [LanEntry("web", "br-hv3", "up-hv3")]
     assert list(LanEntries(down).macs(relayed)) == [0x020000000003]
-    assert moved(site(("hv1", "hv2")), whole) == [Entry("web", "br-hv3", "up-hv3")]
+    assert moved(site(("hv1", "hv2")), whole) == [LanEntry("web", "br-hv3", "up-hv3")]
 
 
 def test_what_enters_as_before_or_for_the_first_time_is_not_announced() -> None:
@@ -73,7 +73,7 @@ class Host:
     def __init__(self, name: str, stored: Stored) -> None:
         self.intent, self.sent = {"site": stored}, list[tuple[str, bytes]]()
         desired = compiled_with_ports(stored, Facts(host=name))
-        numbers = dict(provisional(desired, Facts()).ofports)
+        numbers = dict(with_placeholder_ofports(desired, Facts()).ofports)
         observed = ObservedOvs(desired.ovs, numbers, {}, {}, frozenset(), ())
         self.last = Pass(desired=desired, ovs=observed)
         self.openflow = SimpleNamespace(send_frames=self._send)

@@ -7,7 +7,7 @@ import pytest
 from tests.support.samples.shared_lan import site
 from vswitchctl.errors import Conflict
 from vswitchctl.features.lan.plan import shared_lan_warnings
-from vswitchctl.intent.history import difference, document_of, form_of, patched
+from vswitchctl.intent.history import apply_patch, create_patch, document_of, form_of
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Router, Topology
@@ -24,7 +24,7 @@ from vswitchctl.topology import (
 from vswitchctl.topology.drawing.graphviz import to_dot
 from vswitchctl.topology.graph.paths import forwarding
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.current_hosts import destinations
+from vswitchctl.topology.queries.current_hosts import find_destination_hosts
 from vswitchctl.topology.validate import validate
 
 
@@ -45,14 +45,16 @@ def test_a_generation_from_before_lans_comes_back_with_its_uplinks_apart() -> No
     assert document_of(old)[0] == site(lan="separate")
     for now in (site(), site(lan="rack"), site(lan="separate")):
         assert document_of(form_of(now, {}))[0] == now
-        assert document_of(patched(form_of(now, {}), difference(form_of(now, {}), old)))[0] == site(
+        assert document_of(apply_patch(form_of(now, {}), create_patch(form_of(now, {}), old)))[0] == site(
             lan="separate"
         )
 
 
 def test_a_guest_migrates_to_the_bridge_on_its_lan() -> None:
-    assert destinations(site(lan="rack"), "db") == {"hv1", "hv2"}
-    assert destinations(site(lan="separate"), "db") == {"hv1"}, "hv2 has two bridges, and none is chosen"
+    assert find_destination_hosts(site(lan="rack"), "db") == {"hv1", "hv2"}
+    assert find_destination_hosts(site(lan="separate"), "db") == {"hv1"}, (
+        "hv2 has two bridges, and none is chosen"
+    )
 
 
 SHORTEST = """\

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from vswitchctl.features.libvirt_networks.network_state import joining_nics, network_states, obsolete
+from vswitchctl.features.libvirt_networks.network_state import (
+    find_obsolete_networks,
+    joining_nics,
+    network_states,
+)
 from vswitchctl.model.state.domains import Domain, DomainInterface, LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, is_ours, network_uuid, node_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import with_members
-from vswitchctl.topology.queries.libvirt_networks import own_networks
+from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
 
 MAC, URI, WEB = "52:54:00:00:00:01", "qemu:///system", Owner("site", "networks/web")
 SITE = """
@@ -108,7 +112,7 @@ def libvirt(*nics: DomainInterface, networks: tuple[LibvirtNetwork, ...] = ()) -
 
 def test_a_nic_joins_by_the_name_that_is_ours() -> None:
     stored = site()
-    wanted = own_networks("hv1", stored)
+    wanted = list_desired_libvirt_networks("hv1", stored)
     assert {owner.entity: one.name for owner, one in wanted.items()} == {
         "networks/web": "web", "networks/dmz": "shop-dmz",
     }  # fmt: skip
@@ -127,7 +131,7 @@ def test_a_nic_joins_by_the_name_that_is_ours() -> None:
 def test_a_network_in_use_stays() -> None:
     left = LibvirtNetwork(URI, "web", network_uuid("site", "web"), active=True)
     nic = DomainInterface(MAC, "network", source="web")
-    assert list(obsolete((), libvirt(nic, networks=(left,)))) == [(left, ["vm 1"])]
+    assert list(find_obsolete_networks((), libvirt(nic, networks=(left,)))) == [(left, ["vm 1"])]
     assert is_ours(left.uuid)
     assert not is_ours("0c8c2e6c-6d6b-4f3f-8c1c-b3b3e3b3e3b3")
     assert node_name("-käse vm") == "k-se-vm"

@@ -13,7 +13,7 @@ from vswitchctl.features.libvirt_networks.health_vm_names import judge_names
 from vswitchctl.model.views.health import Health
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.planning.declared.view import declared_plan
-from vswitchctl.topology.queries.tenants import own
+from vswitchctl.topology.queries.tenants import extract_tenant_part
 
 WEB1, APP1 = member(1, "web1"), member(2, "app1", portgroup="app")
 WEB1_END, APP1_END = f"web1:{WEB1.mac}", f"app1:{APP1.mac}"
@@ -154,5 +154,5 @@ def test_a_clash_concerns_only_the_tenant_of_the_network():
     stored = named(WEB1, member(3, "web1", host="hv2"), theirs)
     (view,) = site_health(stored)
     assert theirs.domain not in view.model_dump_json()
-    assert view.entity in own(stored.topology, "shop").entities
-    assert view.entity not in own(stored.topology, "other").entities
+    assert view.entity in extract_tenant_part(stored.topology, "shop").entities
+    assert view.entity not in extract_tenant_part(stored.topology, "other").entities

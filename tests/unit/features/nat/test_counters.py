@@ -14,7 +14,7 @@ from vswitchctl.features.nat.exhausted_ports import (
     ExhaustedRouter,
     report_exhaustion,
 )
-from vswitchctl.features.nat.metrics import by_router
+from vswitchctl.features.nat.metrics import sum_by_router
 from vswitchctl.model.document.nat import EXHAUSTED_RULE, FLOATING_RULE, FORWARD_RULE, SOURCE_RULE
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.state.resources import Owner
@@ -37,7 +37,7 @@ def test_packets_count_for_the_kind_of_their_rule_on_all_bridges() -> None:
             cookie(EDGE, EXHAUSTED_RULE): (5, 50),
         }
     )
-    found = {one.kind: one[-2:] for one in by_router(INTENT, {"a": one, "b": one})}
+    found = {one.kind: one[-2:] for one in sum_by_router(INTENT, {"a": one, "b": one})}
     assert found == {"floating": (2, 20), "forward": (10, 100), "source": (8, 80), "dropped": (10, 100)}
 
 

@@ -10,9 +10,9 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import compile_topology, provisional
+from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.features.lan.gateway_hosts import mark
-from vswitchctl.features.nat.hosts import Candidate, host_to_copy, shared_routers
+from vswitchctl.features.nat.hosts import Candidate, find_source_host, shared_routers
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.app import load_apps
@@ -26,7 +26,7 @@ ORDER = tuple(Candidate(number, host) for number, host in enumerate(HOSTS))
 def announced(host: str, heard: tuple[str, ...]) -> set[str]:
     """The outer addresses that a host answers for where it hears these others."""
     stored, facts = allocated(TOPOLOGY), Facts(host=host)
-    facts = provisional(compile_topology(stored, facts, load_apps()), facts)
+    facts = with_placeholder_ofports(compile_topology(stored, facts, load_apps()), facts)
     marks = frozenset(mark(TOPOLOGY.name, f"rack-br-{other}") for other in heard)
     desired = compile_topology(stored, replace(facts, heard=dict.fromkeys(facts.ofports, marks)), load_apps())
     addresses = (address for one in desired.answered for version, address in one.addresses if version == 4)
@@ -70,4 +70,4 @@ def test_a_router_that_leaves_by_a_machine_of_the_site_is_translated_at_its_brid
 def test_the_next_in_line_copies_and_so_does_one_that_is_back(
     host: str, heard: set[int], taken: bool, source: str
 ) -> None:
-    assert host_to_copy(ORDER, host, heard, taken=taken) == source
+    assert find_source_host(ORDER, host, heard, taken=taken) == source

@@ -12,20 +12,20 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.packet import next_mac
 from vswitchctl.diagnostics.tracing.translations import (
     Translation,
+    apply_translation,
     entry_translation,
     flow_translation,
     reply_translation,
-    translated,
 )
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix
-from vswitchctl.diagnostics.verification.outside import outside_changes, outside_ways
+from vswitchctl.diagnostics.verification.outside import find_nat_paths, outside_changes
 from vswitchctl.model.document.nat import Forward, pool_range
 from vswitchctl.model.flow import Flow, priority, table_id
 from vswitchctl.model.topology import Topology
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.tables import L2_LOOKUP, NAT_IN, NAT_OUT, ROUTE
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.nat import behind, outer_addresses
+from vswitchctl.topology.queries.nat import find_nat_target, outer_addresses
 
 
 def flows(table: int, text: str = POOL) -> list[str]:
@@ -105,11 +105,11 @@ def test_a_port_is_a_number_or_a_range() -> None:
 
 def test_the_interface_behind_an_outer_address() -> None:
     topology = load_text(POOL).require()
-    found = behind(topology, "198.51.100.2", "tcp", 81)
+    found = find_nat_target(topology, "198.51.100.2", "tcp", 81)
     assert found is not None and found.end == "web1:eth0"
-    assert behind(topology, "198.51.100.2", "udp", 81) is None
-    assert behind(topology, "198.51.100.3", "tcp", 81) is None, "the first address alone"
-    assert behind(topology, "2001:db8::1", "tcp", 80) is None
+    assert find_nat_target(topology, "198.51.100.2", "udp", 81) is None
+    assert find_nat_target(topology, "198.51.100.3", "tcp", 81) is None, "the first address alone"
+    assert find_nat_target(topology, "2001:db8::1", "tcp", 80) is None
 
 
 def with_a_server_outside() -> Topology:
@@ -135,7 +135,7 @@ def test_endpoints_reach_the_outer_network_and_are_not_reached_by_their_own_addr
         ("web1:eth0", "www:eth0"),
         ("web3:eth0", "www:eth0"),
     }
-    assert {(way.incoming, way.end, way.address) for way in outside_ways(topology)} == {
+    assert {(way.incoming, way.end, way.address) for way in find_nat_paths(topology)} == {
         (False, "web1:eth0", "198.51.100.9"),
         (True, "web1:eth0", "198.51.100.9"),
         (False, "web3:eth0", "198.51.100.2-198.51.100.5"),
@@ -189,7 +189,7 @@ def test_a_trace_translates_as_conntrack_does() -> None:
     answer = {"nw_src": "203.0.113.5", "nw_dst": "198.51.100.10", "tcp_src": "443", "tcp_dst": "1024"}
     back = entry_translation(ENTRY, answer, 1)
     assert back == reply_translation([out], answer, 1) == Translation(1, "dst", out.after, out.before)
-    assert translated(answer, back) == {**answer, "nw_dst": "10.1.0.11", "tcp_dst": "50000"}
+    assert apply_translation(answer, back) == {**answer, "nw_dst": "10.1.0.11", "tcp_dst": "50000"}
     assert (
         entry_translation(ENTRY, {**asked, "tcp_src": "50001"}, 1) is None
         and reply_translation([out], answer, 2) is None

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.simulation.compiled import allocated
-from vswitchctl.compiler.compile import TopologyCompiler, provisional
+from vswitchctl.compiler.compile import TopologyCompiler, with_placeholder_ofports
 from vswitchctl.errors import Conflict
 from vswitchctl.features.qos.plan import refuse_unenforced, refuse_uplink_queues
 from vswitchctl.model.flow import Flow
@@ -82,7 +82,9 @@ def topology(**changes: Any) -> Topology:
 
 def compiled(of: Topology, facts: Facts = KERNEL, compiler: TopologyCompiler | None = None) -> DesiredState:
     compiler = compiler or TopologyCompiler(load_apps())
-    return compiler.compile(allocated(of), provisional(compiler.compile(allocated(of), facts), facts))
+    return compiler.compile(
+        allocated(of), with_placeholder_ofports(compiler.compile(allocated(of), facts), facts)
+    )
 
 
 def queues(desired: DesiredState) -> dict[str, str]:

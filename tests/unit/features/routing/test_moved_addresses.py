@@ -10,7 +10,12 @@ import pytest
 from tests.support.samples.address_owners import MACHINES, topology
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.features.routing import announcements as announce
-from vswitchctl.features.routing.moved_addresses import Address, Audience, holders, moved
+from vswitchctl.features.routing.moved_addresses import (
+    Address,
+    AnnouncementPorts,
+    find_moved_addresses,
+    holders,
+)
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.announcer import Announcer
@@ -26,7 +31,7 @@ PORTS = {
 
 
 def changes(before: Topology, now: Topology) -> list[Address]:
-    return list(moved(holders(before), holders(now)))
+    return list(find_moved_addresses(holders(before), holders(now)))
 
 
 def test_an_address_at_another_mac_or_bridge_has_moved() -> None:
@@ -53,18 +58,20 @@ def test_every_port_of_the_network_hears_it_on_its_own_bridge_once() -> None:
     at_a = topology({"a": "10.0.0.5/24"})
     holder = holders(at_a)[FIVE]
     assert holder.mac == mac_number("02:00:00:00:00:01")
-    both = Audience(Stored(at_a, 1, {}), PORTS)
+    both = AnnouncementPorts(Stored(at_a, 1, {}), PORTS)
     assert dict(both.of("lan", holder)) == {"br-a": [2, 5], "br-b": [1, 3]}, (
         "no link, no other network, not a"
     )
     of_b = {key: number for key, number in PORTS.items() if key[0] == "br-b"}
-    assert dict(Audience(Stored(at_a, 1, {}), of_b).of("lan", holder)) == {"br-b": [1, 3]}, "one host of two"
+    assert dict(AnnouncementPorts(Stored(at_a, 1, {}), of_b).of("lan", holder)) == {"br-b": [1, 3]}, (
+        "one host of two"
+    )
 
 
 def test_nothing_is_announced_towards_the_machine_itself() -> None:
     """A Linux bridge between would look for it on the wrong side."""
     behind = topology({"a": "10.0.0.5/24"}, {**MACHINES, "a": "lb"})
-    found = dict(Audience(Stored(behind, 1, {}), PORTS).of("lan", holders(behind)[FIVE]))
+    found = dict(AnnouncementPorts(Stored(behind, 1, {}), PORTS).of("lan", holders(behind)[FIVE]))
     assert found == {"br-a": [2, 5], "br-b": [1]}
 
 
@@ -72,7 +79,9 @@ def test_a_bridge_that_does_not_reach_the_machine_does_not_speak_for_it() -> Non
     """Another host's uplink into the same wire must not draw its traffic."""
     whole = topology({"a": "10.0.0.5/24"})
     apart = whole.model_copy(update={"links": tuple(one for one in whole.links if "br-b" not in one.ends)})
-    assert dict(Audience(Stored(apart, 1, {}), PORTS).of("lan", holders(apart)[FIVE])) == {"br-a": [2, 5]}
+    assert dict(AnnouncementPorts(Stored(apart, 1, {}), PORTS).of("lan", holders(apart)[FIVE])) == {
+        "br-a": [2, 5]
+    }
 
 
 def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(

@@ -7,18 +7,18 @@ from typing import Any
 import pytest
 
 from vswitchctl.diagnostics.doctor import findings
-from vswitchctl.model.state.host_facts import DatabaseFacts, Echo, HostFacts, KernelFacts, SwitchFacts
+from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts, KernelFacts, PingResult, SwitchFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.doctor import FindingView
 
 ETH1 = Device(tap=False, mac="02:00:00:00:00:01", mtu=1500, up=True, addresses=frozenset({"192.0.2.1/24"}))
-ANSWERS, SILENT = Echo(answers=True, whole=True), Echo(answers=False, whole=False)
+ANSWERS, SILENT = PingResult(answers=True, whole=True), PingResult(answers=False, whole=False)
 DEAD = frozenset({("br-1", "br-2")})
 
 
-def found(echo: Echo = ANSWERS, failed: Any = DEAD, **devices: Device) -> list[FindingView]:
+def found(echo: PingResult = ANSWERS, failed: Any = DEAD, **devices: Device) -> list[FindingView]:
     """On hv1, whose tunnel to hv2 is of the topology."""
     hosts = {f"hv{n}": {"address": f"192.0.2.{n}/24", "underlay": "eth1"} for n in (1, 2)}
     document = {
@@ -57,7 +57,7 @@ def test_tunnels_that_work_are_no_finding() -> None:
     ],
 )
 def test_a_dead_tunnel_names_host_device_and_what_to_check(
-    echo: Echo, device: Device, why: str, remedy: str
+    echo: PingResult, device: Device, why: str, remedy: str
 ) -> None:
     (finding,) = found(echo, eth1=device)
     assert finding.found.startswith("the tunnel from host hv1 to host hv2 is down: ")

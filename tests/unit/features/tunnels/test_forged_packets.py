@@ -10,7 +10,7 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import all_running
-from vswitchctl.compiler.compile import Compiler, provisional
+from vswitchctl.compiler.compile import Compiler, with_placeholder_ofports
 from vswitchctl.model.flow import Flow, table_id
 from vswitchctl.model.state.resources import DesiredState, Device, Facts
 from vswitchctl.pipeline.app import load_apps
@@ -51,7 +51,7 @@ def test_every_network_with_a_port_is_guarded_in_userspace_alone(name: str) -> N
 def test_the_guard_follows_the_mac_of_the_underlay_device() -> None:
     stored, compiler = allocated(load(TOPOLOGIES / "three-hosts.yaml").topology), Compiler(load_apps())
     intent, facts = {stored.topology.name: stored}, Facts(host="hv1", devices=underlay())
-    facts = provisional(compiler.compile(intent, facts), facts)
+    facts = with_placeholder_ofports(compiler.compile(intent, facts), facts)
     before = networks(compiler.compile(intent, facts), MAC)
     after = compiler.compile(intent, replace(facts, devices=underlay("02:00:00:00:01:02")))
     assert networks(after, "02:00:00:00:01:02") == before != set()

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from vswitchctl.compiler.compile import Compiler, provisional
+from vswitchctl.compiler.compile import Compiler, with_placeholder_ofports
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.intent import Stored
@@ -46,7 +46,7 @@ def compiled(
     facts = Facts(host="hv1", devices=devices, system_datapath=kernel)
     intent = {one.topology.name: one for one in topologies}
     return Compiler(load_apps()).compile(
-        intent, provisional(Compiler(load_apps()).compile(intent, facts), facts)
+        intent, with_placeholder_ofports(Compiler(load_apps()).compile(intent, facts), facts)
     )
 
 
@@ -73,7 +73,7 @@ def test_topologies_share_the_device_and_the_first_by_name_owns_it() -> None:
 
 def test_what_nobody_changed_stays_the_same_object() -> None:
     compiler, intent = Compiler(load_apps()), {"net": stored()}
-    facts = provisional(
+    facts = with_placeholder_ofports(
         compiler.compile(intent, Facts(host="hv1")), Facts(host="hv1", devices={"eth1": ETH1})
     )
     before = compiler.compile(intent, facts).flows[BRIDGE]

@@ -10,14 +10,14 @@ from vswitchctl.diagnostics.tracing.stages.bridge import bridge_stages
 from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.stages.links import crossing_stage, exit_stage
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
-from vswitchctl.diagnostics.tracing.verdict import Destination, end_words, with_unresolved
+from vswitchctl.diagnostics.tracing.verdict import Destination, describe_endpoint, with_unresolved
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.topology.nearest import list_some
 
 
-def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
+def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
     """Return the stages of a packet that is sent to `to`.
 
     `arrived` lists everything that any copy of the packet reaches.
@@ -37,7 +37,7 @@ def stages_of(context: Context, to: str, goal: Destination, arrived: Sequence[st
     if decision.loss is not None:
         stages += _loss_stages(context, decision.loss)
     elif decision.verdict in ("delivered", "elsewhere") and len(ends) > 1:
-        stages = [*_shared_stages(context, visits, ends), _several_stage(context, to, ends)]
+        stages = [*_shared_stages(context, visits, ends), _multiple_receivers_stage(context, to, ends)]
     elif decision.verdict in ("delivered", "elsewhere", "answered"):
         end = ends[0] if ends else ""
         if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
@@ -57,7 +57,7 @@ def _source_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
     node = context.topology.nodes.get(source.end)
     network = next(filter(None, (context.network(visit[0]) for visit in visits)), source.network)
     noun = "uplink " if isinstance(node, Uplink) else "Linux bridge " if isinstance(node, LinuxBridge) else ""
-    text = noun + end_words(source.end)
+    text = noun + describe_endpoint(source.end)
     text += f" in network {network}" if network and text.endswith(source.end) else ""
     text += "" if source.via else f" on {context.place(source.bridge)}"
     text += f" sends {describe_packet(context.packet)}"
@@ -95,9 +95,9 @@ def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -
     yield from _path_stages(context, shared)
 
 
-def _several_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
+def _multiple_receivers_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
     """Return the last stage of a packet that arrives in several places."""
-    bridge, names = context.source.bridge, list_some([end_words(end) for end in ends])
+    bridge, names = context.source.bridge, list_some([describe_endpoint(end) for end in ends])
     if context.decision.verdict == "elsewhere":
         return context.stage(
             "destination",
@@ -127,7 +127,7 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
     node = context.topology.nodes.get(end)
     if verdict == "elsewhere":
         text = (
-            f"the packet reaches {end_words(end)}, but does not reach the requested destination {to}"
+            f"the packet reaches {describe_endpoint(end)}, but does not reach the requested destination {to}"
             if end
             else context.decision.sentence
         )
@@ -138,7 +138,7 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
         text = f"Linux bridge {end} receives the packet" + (f" for {to}" if to and to != end else "")
     else:
         network = f" in network {context.network(last)}" if context.topology.interface(end) else ""
-        receiver = end_words(end) + network
+        receiver = describe_endpoint(end) + network
         text = f"{receiver} on {context.place(bridge)} receives the packet"
     yield context.stage(
         "destination", bridge, with_unresolved(text, context.walk), stops=verdict == "elsewhere"

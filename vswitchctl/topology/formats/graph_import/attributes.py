@@ -11,38 +11,40 @@ from typing import Any, Final
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.topology import split_end
 from vswitchctl.topology.formats.attributed_graph import Edge
-from vswitchctl.topology.formats.foreign_attributes import ORDER, SHORT
-from vswitchctl.topology.formats.graph_import.costs import WEIGHTS, weights
-from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, says_host
+from vswitchctl.topology.formats.foreign_attributes import INLINE_INTERFACE_KEYS, ORDER
+from vswitchctl.topology.formats.graph_import.costs import WEIGHT_ATTRIBUTES, weights
+from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, has_host_role
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
 """The lowercase names of the attributes that may hold the display label of a node or a link."""
 
-_SILENT: Final = frozenset((*LABELS, *WEIGHTS, "id", "key", "source", "target"))
+_USED_ATTRIBUTES: Final = frozenset((*LABELS, *WEIGHT_ATTRIBUTES, "id", "key", "source", "target"))
 """The import uses these attributes, so it does not report them as ignored."""
 
-_REQUIRED: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
+_REQUIRED_KEY_BY_KIND: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
 """Maps a node kind to the key that vswitchctl requires for that kind.
 
 The kind alone does not identify a vswitchctl node, because other programs also use kinds such as 'vm'.
 """
 
 
-def is_own(attributes: MarkedDict) -> bool:
+def is_native_node(attributes: MarkedDict) -> bool:
     """Check whether a node is in vswitchctl's format, with a valid kind and the kind's required key."""
     kind = attributes.get("kind")
-    return isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED.get(kind, "kind") in attributes
+    return (
+        isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED_KEY_BY_KIND.get(kind, "kind") in attributes
+    )
 
 
 def label_of(attributes: MarkedDict, keys: Sequence[str] = LABELS) -> str:
     """Return the display label as one line without control characters, or '' if there is no label."""
     lowered = {key.lower(): value for key, value in attributes.items()}
-    return next(filter(None, (plain(lowered.get(key)) for key in keys)), "")
+    return next(filter(None, (to_single_line(lowered.get(key)) for key in keys)), "")
 
 
-def plain(value: Any) -> str:
+def to_single_line(value: Any) -> str:
     """Convert a string or number to one line without control characters. Return '' for other types."""
     if not isinstance(value, str | int | float) or isinstance(value, bool):
         return ""
@@ -59,22 +61,22 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
     namespace or a bridge, and keeps only its description.
     """
     node = MarkedDict(attributes.place)
-    is_native = is_own(attributes)
-    is_host = not is_native and says_host(attributes)
+    is_native = is_native_node(attributes)
+    is_host = not is_native and has_host_role(attributes)
     if is_native:
         kind = attributes["kind"]
         valid_keys = {
             "name",
             *NODE_KINDS[kind].model_fields,
-            *((*SHORT, "interface") if kind == "namespace" else ()),
+            *((*INLINE_INTERFACE_KEYS, "interface") if kind == "namespace" else ()),
         }
     else:
         valid_keys = {"description"}
         node.put("kind", "namespace" if is_host else "bridge", attributes.place)
     for key, value in attributes.items():
         if key in valid_keys:
-            node.put(key, value if is_native else plain(value), attributes.places[key])
-        elif key.lower() not in _SILENT and not (is_host and key.lower() in ROLE_KEYS):
+            node.put(key, value if is_native else to_single_line(value), attributes.places[key])
+        elif key.lower() not in _USED_ATTRIBUTES and not (is_host and key.lower() in ROLE_KEYS):
             notes.attribute(key)
     return node
 
@@ -91,8 +93,8 @@ def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge
         link = MarkedDict(edge.attributes.place)
         for key, value in edge.attributes.items():
             if key in valid_keys:
-                link.put(key, value if own else plain(value), edge.attributes.places[key])
-            elif key.lower() not in _SILENT and key != "ends":
+                link.put(key, value if own else to_single_line(value), edge.attributes.places[key])
+            elif key.lower() not in _USED_ATTRIBUTES and key != "ends":
                 notes.attribute(key)
         label = label_of(edge.attributes)
         if label and not link.get("description"):

@@ -9,10 +9,10 @@ from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Hypere
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList
 
-_HOSTS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")
+_HOST_KINDS: Final = ("linux", "host", "ext-container", "k8s-kind", "generic_vm")
 """These containerlab node kinds are end hosts. All other kinds are bridges, switches or routers."""
 
-_OUTSIDE: Final = ("host", "mgmt-net", "macvlan")
+_EXTERNAL_NAMES: Final = ("host", "mgmt-net", "macvlan")
 """In containerlab's short link syntax, these reserved node names refer to something outside the lab."""
 
 
@@ -29,7 +29,7 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
         place = lab["nodes"].places[name]
         node = MarkedDict(place)
         settings = value if isinstance(value, MarkedDict) else MarkedDict(place)
-        node.put("kind", "namespace" if _kind(settings, lab) in _HOSTS else "bridge", place)
+        node.put("kind", "namespace" if _node_kind(settings, lab) in _HOST_KINDS else "bridge", place)
         node.put("name", name, place)
         graph.vertices.put(name, node, place)
         for key in settings:
@@ -37,7 +37,9 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
                 notes.attribute(key)
     links = lab.get("links")
     for link, place in zip(links, links.places, strict=True) if isinstance(links, MarkedList) else ():
-        ends = [end for end in _ends(link) if end[0] in graph.vertices or end[0] not in _OUTSIDE]
+        ends = [
+            end for end in _link_endpoints(link) if end[0] in graph.vertices or end[0] not in _EXTERNAL_NAMES
+        ]
         graph.hyperedges.append(Hyperedge(tuple(ends), MarkedDict(place)))
         for key in link if isinstance(link, MarkedDict) else ():
             if key not in ("endpoints", "endpoint", "type"):
@@ -45,7 +47,7 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     return graph
 
 
-def _kind(settings: MarkedDict, lab: MarkedDict) -> str:
+def _node_kind(settings: MarkedDict, lab: MarkedDict) -> str:
     """Return the kind of a node, falling back to the kind of its group and then to the lab's default."""
     groups, defaults = lab.get("groups"), lab.get("defaults")
     group = groups.get(str(settings.get("group"))) if isinstance(groups, MarkedDict) else None
@@ -54,7 +56,7 @@ def _kind(settings: MarkedDict, lab: MarkedDict) -> str:
     return kind if isinstance(kind, str) else ""
 
 
-def _ends(link: Any) -> Iterator[tuple[str, str]]:
+def _link_endpoints(link: Any) -> Iterator[tuple[str, str]]:
     """Yield the node name and the interface name of each endpoint of a link.
 
     An endpoint is either a string such as 'r1:eth1' or a mapping.

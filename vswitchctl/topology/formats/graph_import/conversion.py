@@ -10,14 +10,18 @@ from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.drawn_graph import apply_defaults
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS
 from vswitchctl.topology.formats.graph_import.attributes import (
-    is_own,
+    is_native_node,
     label_of,
     link_attributes,
     node_attributes,
 )
-from vswitchctl.topology.formats.graph_import.edges import merge_parallel, plain_edges, without_direct_hosts
-from vswitchctl.topology.formats.graph_import.hosts import give_interfaces
-from vswitchctl.topology.formats.graph_import.names import rename
+from vswitchctl.topology.formats.graph_import.edges import (
+    insert_bridges_between_hosts,
+    merge_parallel_links,
+    simplify_edges,
+)
+from vswitchctl.topology.formats.graph_import.hosts import add_missing_interfaces
+from vswitchctl.topology.formats.graph_import.names import rename_nodes
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_import.reading import read_graph
 from vswitchctl.topology.formats.graph_source import topology_data
@@ -44,7 +48,7 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
     graph = read_graph(path, source, notes)
     if graph is not None and apply_defaults(graph, source):
         has_native_nodes = convert(graph, tenant, notes)
-        graph.attributes = _about(graph.attributes, has_native_nodes, name, notes)
+        graph.attributes = _convert_graph_attributes(graph.attributes, has_native_nodes, name, notes)
         source.data = topology_data(graph, source)
     return Imported(assemble(source), notes.lines())
 
@@ -54,20 +58,22 @@ def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
 
     Return whether any node was already in that format.
     """
-    plain_edges(graph, notes)
-    native_nodes = {identifier for identifier, attributes in graph.vertices.items() if is_own(attributes)}
+    simplify_edges(graph, notes)
+    native_nodes = {
+        identifier for identifier, attributes in graph.vertices.items() if is_native_node(attributes)
+    }
     graph.edges = link_attributes(graph.edges, bool(native_nodes), notes)
     labels = {identifier: label_of(attributes) for identifier, attributes in graph.vertices.items()}
     for identifier, attributes in graph.vertices.items():
         graph.vertices[identifier] = node_attributes(attributes, notes)
-    merge_parallel(graph, notes)
-    without_direct_hosts(graph, labels, notes)
-    rename(graph, labels, native_nodes, notes)
-    give_interfaces(graph, tenant)
+    merge_parallel_links(graph, notes)
+    insert_bridges_between_hosts(graph, labels, notes)
+    rename_nodes(graph, labels, native_nodes, notes)
+    add_missing_interfaces(graph, tenant)
     return bool(native_nodes)
 
 
-def _about(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
+def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
     """Return the graph attributes that become top-level keys of the topology.
 
     If `own` is true, the graph contains vswitchctl nodes, and all topology sections are preserved. Otherwise

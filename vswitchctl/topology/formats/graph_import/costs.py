@@ -9,13 +9,13 @@ from typing import Any, Final
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
-COST_MAX: Final = 65535
+MAX_LINK_COST: Final = 65535
 """Maximum cost of a link."""
 
-WEIGHTS: Final = ("cost", "weight", "metric")
+WEIGHT_ATTRIBUTES: Final = ("cost", "weight", "metric")
 """These attributes may hold a link's weight. The import uses the first attribute that any link has."""
 
-_SPEED: Final = "linkspeedraw"
+_SPEED_ATTRIBUTE: Final = "linkspeedraw"
 """In Internet Topology Zoo files, this attribute holds the link speed in bits per second."""
 
 
@@ -26,10 +26,10 @@ def weights(edges: Sequence[MarkedDict], notes: Notes) -> list[float]:
     well, every link has the weight 1.
     """
     lowered = [{key.lower(): value for key, value in edge.items()} for edge in edges]
-    for key in WEIGHTS:
+    for key in WEIGHT_ATTRIBUTES:
         if any(key in edge for edge in lowered):
-            return [_weight(edge.get(key, 1), notes) for edge in lowered]
-    speeds = [_number(edge.get(_SPEED)) for edge in lowered]
+            return [_parse_weight(edge.get(key, 1), notes) for edge in lowered]
+    speeds = [_parse_positive_number(edge.get(_SPEED_ATTRIBUTE)) for edge in lowered]
     if not speeds or not all(speeds):
         return [1.0] * len(edges)
     fastest = max(speeds)
@@ -41,8 +41,8 @@ def weights(edges: Sequence[MarkedDict], notes: Notes) -> list[float]:
     return [fastest / speed for speed in speeds]
 
 
-def _weight(value: Any, notes: Notes) -> float:
-    weight = _number(value)
+def _parse_weight(value: Any, notes: Notes) -> float:
+    weight = _parse_positive_number(value)
     if not weight:
         notes.add(
             "ignored 1 link weight, because a weight must be a number greater than 0",
@@ -51,7 +51,7 @@ def _weight(value: Any, notes: Notes) -> float:
     return weight or 1.0
 
 
-def _number(value: Any) -> float:
+def _parse_positive_number(value: Any) -> float:
     """Convert the value to a finite positive number, or return 0 if that is not possible."""
     try:
         number = float(value)
@@ -60,20 +60,24 @@ def _number(value: Any) -> float:
     return number if math.isfinite(number) and number > 0 else 0.0
 
 
-def whole_costs(weights: Sequence[float], notes: Notes) -> list[int]:
+def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     """Scale the weights to integer costs from 1 to COST_MAX, roughly preserving their ratios."""
     low, high = min(weights, default=1.0), max(weights, default=1.0)
     factor = 1.0
     if low == high:
-        return [round(low) if _all_whole([low], 1) and low <= COST_MAX else 1] * len(weights)
-    if high > COST_MAX:
-        factor = COST_MAX / high
+        return [round(low) if _are_all_integers([low], 1) and low <= MAX_LINK_COST else 1] * len(weights)
+    if high > MAX_LINK_COST:
+        factor = MAX_LINK_COST / high
     else:
         # Scaling stops when the smallest cost reaches 10, because rounding then changes a cost by less than
         # 5%.
-        while not _all_whole(weights, factor) and low * factor < 10 and high * factor * 10 <= COST_MAX:
+        while (
+            not _are_all_integers(weights, factor)
+            and low * factor < 10
+            and high * factor * 10 <= MAX_LINK_COST
+        ):
             factor *= 10
-    if not _all_whole(weights, 1) or factor != 1:
+    if not _are_all_integers(weights, 1) or factor != 1:
         notes.add(
             (
                 f"converted 1 link weight to an integer cost: the weight was multiplied by {factor:.3g} and "
@@ -88,5 +92,5 @@ def whole_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     return [max(1, round(weight * factor)) for weight in weights]
 
 
-def _all_whole(weights: Sequence[float], factor: float) -> bool:
+def _are_all_integers(weights: Sequence[float], factor: float) -> bool:
     return all(math.isclose(weight * factor, round(weight * factor), rel_tol=1e-9) for weight in weights)

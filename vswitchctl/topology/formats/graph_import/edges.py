@@ -6,13 +6,13 @@ A valid link joins exactly two nodes, has no duplicate, and does not join two en
 from __future__ import annotations
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge
-from vswitchctl.topology.formats.graph_import.costs import whole_costs
+from vswitchctl.topology.formats.graph_import.costs import scale_to_integer_costs
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 
-def plain_edges(graph: AttributedGraph, notes: Notes) -> None:
+def simplify_edges(graph: AttributedGraph, notes: Notes) -> None:
     """Simplify the graph so that every edge joins two different nodes.
 
     Self-loops and unlinked group boxes are ignored. A hyperedge with more than two nodes becomes a bridge
@@ -29,7 +29,7 @@ def plain_edges(graph: AttributedGraph, notes: Notes) -> None:
                 "ignored {count} boxes that only group nodes in the drawing",
             )
     for number, segment in enumerate(graph.hyperedges, 1):
-        _join(graph, segment, f"lan-{number}", notes)
+        _convert_hyperedge(graph, segment, f"lan-{number}", notes)
     graph.hyperedges = []
     loops = [edge for edge in graph.edges if edge.source == edge.target]
     notes.add(
@@ -52,7 +52,7 @@ def plain_edges(graph: AttributedGraph, notes: Notes) -> None:
         )
 
 
-def _join(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -> None:
+def _convert_hyperedge(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -> None:
     ends = segment.ends
     if len(ends) < 2:
         notes.add(
@@ -78,7 +78,7 @@ def _join(graph: AttributedGraph, segment: Hyperedge, name: str, notes: Notes) -
             graph.edges.append(Edge(end, f"segment {name}", attributes, (port, "")))
 
 
-def without_direct_hosts(graph: AttributedGraph, labels: dict[str, str], notes: Notes) -> None:
+def insert_bridges_between_hosts(graph: AttributedGraph, labels: dict[str, str], notes: Notes) -> None:
     """Insert a bridge into each link between two end hosts, because interfaces must attach to bridges."""
     edges = []
     for edge in graph.edges:
@@ -98,7 +98,7 @@ def without_direct_hosts(graph: AttributedGraph, labels: dict[str, str], notes: 
     graph.edges = edges
 
 
-def merge_parallel(graph: AttributedGraph, notes: Notes) -> None:
+def merge_parallel_links(graph: AttributedGraph, notes: Notes) -> None:
     """Keep only the lowest-cost link between each pair of nodes, and convert the costs to integers.
 
     Links to different interfaces of an endpoint are not merged.
@@ -122,6 +122,8 @@ def merge_parallel(graph: AttributedGraph, notes: Notes) -> None:
     )
     graph.edges = list(cheapest_edges.values())
     for edge, cost in zip(
-        graph.edges, whole_costs([edge.attributes["cost"] for edge in graph.edges], notes), strict=True
+        graph.edges,
+        scale_to_integer_costs([edge.attributes["cost"] for edge in graph.edges], notes),
+        strict=True,
     ):
         edge.attributes["cost"] = cost

@@ -19,7 +19,7 @@ def read_gml(text: str, source: Source) -> AttributedGraph | None:
     multigraph_text = re.sub(r"\bgraph\s*\[", r"\g<0> multigraph 1 ", text, count=1)
     try:
         graph = nx.parse_gml(multigraph_text.splitlines(), label=None)
-        return _attributed(graph, source)
+        return _to_attributed_graph(graph, source)
     except (nx.NetworkXError, ValueError) as error:
         source.error(
             0,
@@ -37,7 +37,7 @@ def read_gml(text: str, source: Source) -> AttributedGraph | None:
     return None
 
 
-def _attributed(graph: nx.Graph, source: Source) -> AttributedGraph:
+def _to_attributed_graph(graph: nx.Graph, source: Source) -> AttributedGraph:
     converted = AttributedGraph(_marked(graph.graph, source), directed=graph.is_directed())
     for vertex, data in graph.nodes(data=True):
         attributes = _marked(data, source)

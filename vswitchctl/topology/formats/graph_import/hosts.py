@@ -13,7 +13,7 @@ from vswitchctl.topology.formats.naming import DeviceNames, as_name
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 
 ROLE_KEYS: Final = ("type", "role", "kind", "device_type", "devicetype", "node_type", "category")
-_HOSTS: Final = frozenset(
+_HOST_ROLES: Final = frozenset(
     ("host", "end-host", "server", "client", "pc", "computer", "workstation", "laptop", "endpoint", "vm")
 )
 NETWORK: Final = "access network"
@@ -22,23 +22,23 @@ NETWORK: Final = "access network"
 _ENDPOINTS: Final = ("namespace", "tun", "vm")
 
 
-def says_host(attributes: MarkedDict) -> bool:
+def has_host_role(attributes: MarkedDict) -> bool:
     """Check whether an attribute such as 'role' or 'type' identifies an imported node as an end host."""
     roles = (str(value).strip().lower() for key, value in attributes.items() if key.lower() in ROLE_KEYS)
-    return any(role in _HOSTS for role in roles)
+    return any(role in _HOST_ROLES for role in roles)
 
 
 def is_endpoint(node: MarkedDict) -> bool:
     return node.get("kind") in _ENDPOINTS
 
 
-def give_interfaces(graph: AttributedGraph, tenant: str) -> None:
+def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
     """Create one interface per link for each namespace that declares no interfaces.
 
     Interfaces on connected bridges share a network. An interface is named after the port of its edge, or
     eth1, eth2 and so on if the edge has no port.
     """
-    without_interfaces = {name for name, node in graph.vertices.items() if _is_bare(node)}
+    without_interfaces = {name for name, node in graph.vertices.items() if _lacks_interfaces(node)}
     for name in without_interfaces:
         node = graph.vertices[name]
         if "tenant" not in node:
@@ -48,7 +48,7 @@ def give_interfaces(graph: AttributedGraph, tenant: str) -> None:
     for number, edge in enumerate(graph.edges):
         for side, end in enumerate((edge.source, edge.target)):
             links[end].append((number, side))
-    networks = _Networks(graph)
+    networks = _NetworkNames(graph)
     for name, node in graph.vertices.items():
         if name not in without_interfaces or not links[name]:
             continue
@@ -66,11 +66,11 @@ def give_interfaces(graph: AttributedGraph, tenant: str) -> None:
     ]
 
 
-def _is_bare(node: MarkedDict) -> bool:
+def _lacks_interfaces(node: MarkedDict) -> bool:
     return node.get("kind") == "namespace" and "interfaces" not in node and "network" not in node
 
 
-class _Networks:
+class _NetworkNames:
     """Chooses the network name for each generated interface.
 
     If the link specifies a network, that name is used. Otherwise each group of connected bridges gets one

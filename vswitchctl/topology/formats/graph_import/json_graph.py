@@ -14,33 +14,33 @@ _WRAPPERS: Final = ("data", "attributes", "metadata", "properties")
 """Some programs nest the attributes of a node or an edge under one of these keys."""
 _IDS: Final = ("id", "key")
 _NAMES: Final = ("name", "label")
-_FORM: Final = ("graph", "elements", "directed", "multigraph")
+_STRUCTURE_KEYS: Final = ("graph", "elements", "directed", "multigraph")
 _SOURCES: Final = ("source", "from", "src", "u")
 _TARGETS: Final = ("target", "to", "dst", "dest", "v")
 
 
 def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
     """Convert parsed JSON to a graph. Return None if the data lacks the nodes or the list of edges."""
-    container = _whole(data)
+    container = _find_graph_container(data)
     if container is None:
         return None
-    graph = AttributedGraph(_about(data, container), directed=container.get("directed") is True)
+    graph = AttributedGraph(_graph_attributes(data, container), directed=container.get("directed") is True)
     node_ids: list[str] = []
-    for key, node, place in _items(_part(container, _NODES)):
-        attributes = _unwrapped(node, place)
-        identifier = key or _text(attributes, _IDS)
+    for key, node, place in _items(_find_collection(container, _NODES)):
+        attributes = _flatten_attributes(node, place)
+        identifier = key or _first_text_value(attributes, _IDS)
         if identifier in graph.vertices:
             places, path = (graph.vertices.places[identifier], place), ("nodes", len(node_ids))
             source.twice(f"node {shown(identifier)}", places, path, "give one of the nodes another ID")
             continue
         if not identifier:
-            name = _text(attributes, _NAMES)
+            name = _first_text_value(attributes, _NAMES)
             identifier = name if name and name not in graph.vertices else f"node {len(node_ids)}"
         node_ids.append(identifier)
         graph.vertices.put(identifier, attributes, place)
-    for _, edge, place in _items(_part(container, _EDGES)):
-        attributes = _unwrapped(edge, place)
-        a, b = (_end(attributes, keys, graph, node_ids) for keys in (_SOURCES, _TARGETS))
+    for _, edge, place in _items(_find_collection(container, _EDGES)):
+        attributes = _flatten_attributes(edge, place)
+        a, b = (_resolve_node_id(attributes, keys, graph, node_ids) for keys in (_SOURCES, _TARGETS))
         if not a or not b:
             remedy = 'write each edge in the form {"source": "web1", "target": "br-a"}'
             source.error(place.line, (), "an edge must have both a 'source' and a 'target'", remedy)
@@ -51,7 +51,7 @@ def read_json_graph(data: Any, source: Source) -> AttributedGraph | None:
     return graph
 
 
-def _whole(data: Any) -> MarkedDict | None:
+def _find_graph_container(data: Any) -> MarkedDict | None:
     """Return the mapping that holds the nodes and edges, or None if there is no such mapping.
 
     The mapping is either the document itself or the value of its key 'graph' or 'elements'.
@@ -61,24 +61,24 @@ def _whole(data: Any) -> MarkedDict | None:
     for candidate in (data, data.get("graph"), data.get("elements")):
         if (
             isinstance(candidate, MarkedDict)
-            and _part(candidate, _NODES) is not None
-            and _has_ends(_part(candidate, _EDGES))
+            and _find_collection(candidate, _NODES) is not None
+            and _is_edge_list(_find_collection(candidate, _EDGES))
         ):
             return candidate
     return None
 
 
-def _has_ends(edges: Any) -> bool:
+def _is_edge_list(edges: Any) -> bool:
     """Check whether `edges` is a list of edges in a supported format.
 
     The first edge must name its source node with a known key, such as 'source' or 'from'.
     """
     if not isinstance(edges, MarkedList):
         return False
-    return all(any(key in _unwrapped(edge, edges.place) for key in _SOURCES) for edge in edges[:1])
+    return all(any(key in _flatten_attributes(edge, edges.place) for key in _SOURCES) for edge in edges[:1])
 
 
-def _part(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList | None:
+def _find_collection(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | MarkedList | None:
     parts = (whole.get(key) for key in keys)
     return next((part for part in parts if isinstance(part, MarkedDict | MarkedList)), None)
 
@@ -91,7 +91,7 @@ def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Pla
         yield from (("", value, place) for value, place in zip(part, part.places, strict=True))
 
 
-def _about(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
+def _graph_attributes(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
     """Return the attributes of the graph itself.
 
     networkx stores the attributes under the key 'graph'. Other programs store them at the top level.
@@ -100,12 +100,12 @@ def _about(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
     nested_attributes = data.get("graph")
     for part in (nested_attributes if isinstance(nested_attributes, MarkedDict) else attributes, data):
         for key, value in part.items():
-            if key not in (*_NODES, *_EDGES, *_FORM, *attributes):
+            if key not in (*_NODES, *_EDGES, *_STRUCTURE_KEYS, *attributes):
                 attributes.put(key, value, part.places[key])
     return attributes
 
 
-def _unwrapped(item: Any, place: Place) -> MarkedDict:
+def _flatten_attributes(item: Any, place: Place) -> MarkedDict:
     """Return the attributes of a node or edge, including attributes nested under a key such as 'data'.
 
     An item that is not a mapping is treated as an ID.
@@ -122,20 +122,22 @@ def _unwrapped(item: Any, place: Place) -> MarkedDict:
     return attributes
 
 
-def _text(attributes: MarkedDict, keys: tuple[str, ...]) -> str:
+def _first_text_value(attributes: MarkedDict, keys: tuple[str, ...]) -> str:
     values = (attributes.get(key) for key in keys)
     texts = (str(value) for value in values if isinstance(value, str | int) and not isinstance(value, bool))
     return next(filter(None, texts), "")
 
 
-def _end(attributes: MarkedDict, keys: tuple[str, ...], graph: AttributedGraph, numbered: list[str]) -> str:
+def _resolve_node_id(
+    attributes: MarkedDict, keys: tuple[str, ...], graph: AttributedGraph, numbered: list[str]
+) -> str:
     """Return the ID of an edge's source or target node.
 
     An edge can refer to a node by ID, by index in the node list, or by embedding the whole node, as D3 does.
     """
     value = next((attributes[key] for key in keys if key in attributes), None)
     if isinstance(value, MarkedDict):
-        return _text(value, (*_IDS, *_NAMES))
+        return _first_text_value(value, (*_IDS, *_NAMES))
     if isinstance(value, bool) or not isinstance(value, str | int):
         return ""
     if isinstance(value, int) and str(value) not in graph.vertices and 0 <= value < len(numbered):

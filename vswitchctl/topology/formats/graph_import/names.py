@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph
-from vswitchctl.topology.formats.drawn_graph import COUNTED_ID
+from vswitchctl.topology.formats.drawn_graph import GENERATED_ID
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
-def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
+def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
     """Give each node a valid, unique name that is derived from its label.
 
     If the name differs from the label, the label becomes the node's default description. Labels that are
@@ -22,7 +22,8 @@ def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes:
     """
     names = DeviceNames()
     preferred_names = {
-        identifier: _wanted(identifier, labels, own, node) for identifier, node in graph.vertices.items()
+        identifier: _preferred_name(identifier, labels, own, node)
+        for identifier, node in graph.vertices.items()
     }
     max_lengths = {
         identifier: NAME_MAX if is_endpoint(node) else IFNAME_MAX
@@ -60,9 +61,9 @@ def rename(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes:
     ]
 
 
-def _wanted(identifier: str, labels: dict[str, str], own: set[str], node: MarkedDict) -> str:
+def _preferred_name(identifier: str, labels: dict[str, str], own: set[str], node: MarkedDict) -> str:
     if "name" in node:
         return str(node["name"]).strip()
-    if identifier in own and not COUNTED_ID.fullmatch(identifier):
+    if identifier in own and not GENERATED_ID.fullmatch(identifier):
         return identifier
     return labels.get(identifier) or identifier.replace("::", ".")

@@ -14,7 +14,7 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Plac
 _HOST_DEVICES: Final = ("linux",)
 """These netlab device types have the role 'host' by default (see netsim/devices/*.yml in netlab)."""
 
-_SEGMENTS: Final = ("vlans", "vrfs")
+_SECTIONS_WITH_LINKS: Final = ("vlans", "vrfs")
 """The entries in these sections of a netlab file may define additional links."""
 
 
@@ -41,9 +41,13 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
         if key not in ("name", "nodes", "links", "groups", "defaults", "defaults.device", "vlans"):
             notes.attribute(key)
     for link, place in _links(data):
-        ends = list(_ends(link, nodes))
+        ends = list(_linked_nodes(link, nodes))
         attributes = MarkedDict(place)
-        link_settings = {"cost": deep(link, "ospf.cost"), "label": deep(link, "name"), NETWORK: _vlan(link)}
+        link_settings = {
+            "cost": get_dotted_key(link, "ospf.cost"),
+            "label": get_dotted_key(link, "name"),
+            NETWORK: _access_vlan(link),
+        }
         for key, value in link_settings.items():
             if value is not None:
                 attributes.put(key, value, place)
@@ -54,7 +58,7 @@ def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     return graph
 
 
-def deep(data: Any, path: str) -> Any:
+def get_dotted_key(data: Any, path: str) -> Any:
     """Return the value at a dotted path such as 'defaults.device', or None if the path is missing.
 
     The file may write the path as nested keys or as a single key that contains the dot.
@@ -64,7 +68,7 @@ def deep(data: Any, path: str) -> Any:
     if path in data:
         return data[path]
     head, _, rest = path.partition(".")
-    return deep(data.get(head), rest) if rest else None
+    return get_dotted_key(data.get(head), rest) if rest else None
 
 
 def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
@@ -88,7 +92,10 @@ def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
         return
     node_names = {str(node.get("name") if isinstance(node, MarkedDict) else node) for node in nodes or ()}
     for group in groups:
-        if deep(groups, "_auto_create") is True or deep(groups[group], "_auto_create") is True:
+        if (
+            get_dotted_key(groups, "_auto_create") is True
+            or get_dotted_key(groups[group], "_auto_create") is True
+        ):
             for member in _members(groups[group]):
                 if member not in node_names and member not in groups:
                     node_names.add(member)
@@ -121,7 +128,9 @@ def _is_host(settings: list[MarkedDict], data: MarkedDict) -> bool:
     An explicit role overrides the default role of the device type.
     """
     role = next((part["role"] for part in settings if "role" in part), None)
-    device = next((part["device"] for part in settings if "device" in part), deep(data, "defaults.device"))
+    device = next(
+        (part["device"] for part in settings if "device" in part), get_dotted_key(data, "defaults.device")
+    )
     return role == "host" if role is not None else device in _HOST_DEVICES
 
 
@@ -131,35 +140,35 @@ def _links(data: MarkedDict) -> Iterator[tuple[Any, Place]]:
     The links come from the section 'links', including nested mappings and link groups, and from the VLAN and
     VRF definitions.
     """
-    yield from _listed(data.get("links"))
-    for section in _SEGMENTS:
+    yield from _flatten_links(data.get("links"))
+    for section in _SECTIONS_WITH_LINKS:
         entries = data.get(section)
         for entry in entries.values() if isinstance(entries, MarkedDict) else ():
-            yield from _listed(entry.get("links") if isinstance(entry, MarkedDict) else None)
+            yield from _flatten_links(entry.get("links") if isinstance(entry, MarkedDict) else None)
 
 
-def _listed(links: Any) -> Iterator[tuple[Any, Place]]:
+def _flatten_links(links: Any) -> Iterator[tuple[Any, Place]]:
     if isinstance(links, MarkedDict):
         for part in links.values():
-            yield from _listed(part)
+            yield from _flatten_links(part)
     elif isinstance(links, MarkedList):
         for link, place in zip(links, links.places, strict=True):
             if isinstance(link, MarkedDict) and isinstance(link.get("members"), MarkedList):
-                yield from _listed(link["members"])
+                yield from _flatten_links(link["members"])
             elif link is not None:
                 yield link, place
 
 
-def _vlan(link: Any) -> Any:
+def _access_vlan(link: Any) -> Any:
     """Return the access VLAN of a link or of one of its interfaces.
 
     The access VLAN becomes the network of the hosts on the link.
     """
     ends = link.values() if isinstance(link, MarkedDict) else ()
-    return next(filter(None, (deep(part, "vlan.access") for part in (link, *ends))), None)
+    return next(filter(None, (get_dotted_key(part, "vlan.access") for part in (link, *ends))), None)
 
 
-def _ends(link: Any, nodes: dict[str, Any]) -> Iterator[str]:
+def _linked_nodes(link: Any, nodes: dict[str, Any]) -> Iterator[str]:
     """Yield the names of the nodes that a link connects.
 
     A link has the form 'r1-r2', [r1, r2], {r1: ..., r2: ...} or {interfaces: [{node: r1}, ...]}.

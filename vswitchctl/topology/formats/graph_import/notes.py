@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from vswitchctl.topology.formats.foreign_attributes import DRAWING, is_column
+from vswitchctl.topology.formats.foreign_attributes import DRAWING, is_program_attribute
 from vswitchctl.topology.loading.marked_data import shown
 
-_LISTED: Final = 8
+_MAX_LISTED_ATTRIBUTES: Final = 8
 """The maximum number of names in the note about ignored attributes."""
 
 
@@ -16,30 +16,32 @@ class Notes:
     """Collects the notes of an import, and merges repeated notes into one line with a count."""
 
     def __init__(self) -> None:
-        self._causes: Counter[tuple[str, str]] = Counter()
+        self._note_counts: Counter[tuple[str, str]] = Counter()
         self._attributes: dict[str, None] = {}
 
     def add(self, singular: str, plural: str, count: int = 1) -> None:
         """Record `count` occurrences of a note. In `plural`, '{count}' is replaced with the total."""
         if count:
-            self._causes[singular, plural] += count
+            self._note_counts[singular, plural] += count
 
     def attribute(self, key: str) -> None:
         """Record that the import ignored an attribute.
 
         Drawing attributes, such as colours, are not recorded.
         """
-        if key not in DRAWING and not is_column(key):
+        if key not in DRAWING and not is_program_attribute(key):
             self._attributes[key] = None
 
     def lines(self) -> tuple[str, ...]:
         lines = [
             singular if count == 1 else plural.format(count=f"{count:,}")
-            for (singular, plural), count in self._causes.items()
+            for (singular, plural), count in self._note_counts.items()
         ]
         if self._attributes:
-            names_text = ", ".join(shown(key, quoted=False) for key in list(self._attributes)[:_LISTED])
-            unlisted_count = len(self._attributes) - _LISTED
+            names_text = ", ".join(
+                shown(key, quoted=False) for key in list(self._attributes)[:_MAX_LISTED_ATTRIBUTES]
+            )
+            unlisted_count = len(self._attributes) - _MAX_LISTED_ATTRIBUTES
             count = f"{len(self._attributes)} attribute{'' if len(self._attributes) == 1 else 's'}"
             lines.append(
                 f"ignored {count}: {names_text}{f' and {unlisted_count} more' if unlisted_count > 0 else ''}"

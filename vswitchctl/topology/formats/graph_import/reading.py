@@ -15,10 +15,10 @@ from vswitchctl.topology.formats.graph_import.netlab import read_netlab
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graphml import parse_graphml
 from vswitchctl.topology.formats.json_source import read_json
-from vswitchctl.topology.formats.lab_files import program_of
+from vswitchctl.topology.formats.lab_files import detect_lab_program
 from vswitchctl.topology.formats.xml_text import decode_xml
 from vswitchctl.topology.formats.yaml_source import read_yaml
-from vswitchctl.topology.load import read_bytes, recognized
+from vswitchctl.topology.load import detect_format, read_bytes
 from vswitchctl.topology.loading.marked_data import (
     MAX_BYTES,
     MarkedDict,
@@ -31,13 +31,13 @@ from vswitchctl.topology.loading.marked_data import (
 _GML: Final = re.compile(r"(?:^|\s)graph\s*\[")
 """Matches 'graph [' in a GML file. YAML and JSON do not match, because they have a colon after a key."""
 
-_NO_NUMBER: Final = re.compile(r'("(?:[^"\\]|\\.)*")|-?\b(?:NaN|Infinity)\b')
+_NON_FINITE_NUMBER: Final = re.compile(r'("(?:[^"\\]|\\.)*")|-?\b(?:NaN|Infinity)\b')
 """Matches NaN and Infinity, which Python writes although they are not valid JSON.
 
 The first group captures quoted strings, so that a substitution can leave the strings unchanged.
 """
 
-_READ: Final = "use a GraphML, GML, GEXF, node-link JSON, containerlab or netlab file"
+_SUPPORTED_FORMATS_HINT: Final = "use a GraphML, GML, GEXF, node-link JSON, containerlab or netlab file"
 
 
 def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | None:
@@ -47,9 +47,9 @@ def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | No
     """
     try:
         raw = read_bytes(path)
-        if recognized(raw) == "graphml":
-            return _of_xml(decode_xml(raw, source), source)
-        text = _decoded(raw, source, notes)
+        if detect_format(raw) == "graphml":
+            return _read_xml_graph(decode_xml(raw, source), source)
+        text = _decode_graph_file(raw, source, notes)
         require_text(text, source)
     except Unreadable:
         return None
@@ -57,13 +57,13 @@ def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | No
         message = f"cannot read the file: {error.strerror or error}"
         source.error(0, (), message, "check the path and its permissions")
         return None
-    is_json = recognized(raw) == "json"
+    is_json = detect_format(raw) == "json"
     if not is_json and _GML.search(text):
         return read_gml(text, source)
-    return _of_data(text, is_json, source, notes)
+    return _read_json_or_yaml_graph(text, is_json, source, notes)
 
 
-def _decoded(raw: bytes, source: Source, notes: Notes) -> str:
+def _decode_graph_file(raw: bytes, source: Source, notes: Notes) -> str:
     """Decode a file as UTF-8, falling back to ISO-8859-1 for GML files from old programs.
 
     If the file cannot be decoded, add an error to `source` and raise Unreadable.
@@ -82,14 +82,16 @@ def _decoded(raw: bytes, source: Source, notes: Notes) -> str:
         return latin1_text
 
 
-def _of_xml(text: str, source: Source) -> AttributedGraph | None:
+def _read_xml_graph(text: str, source: Source) -> AttributedGraph | None:
     root = re.search(r"<(?:\w+:)?([A-Za-z]\w*)", text)
     return (read_gexf if root and root.group(1) == "gexf" else parse_graphml)(text, source)
 
 
-def _of_data(text: str, is_json: bool, source: Source, notes: Notes) -> AttributedGraph | None:
+def _read_json_or_yaml_graph(
+    text: str, is_json: bool, source: Source, notes: Notes
+) -> AttributedGraph | None:
     if is_json and re.search("NaN|Infinity", text):
-        text = _NO_NUMBER.sub(lambda match: match.group(1) or "null", text)
+        text = _NON_FINITE_NUMBER.sub(lambda match: match.group(1) or "null", text)
     parsed = (read_json if is_json else read_yaml)(text, source.place.file)
     data: Any = parsed.data
     # The import reports only parse failures and duplicate keys, which are errors in any program. Ambiguous
@@ -99,13 +101,13 @@ def _of_data(text: str, is_json: bool, source: Source, notes: Notes) -> Attribut
     ]
     if data is None or source.findings:
         return None
-    program = program_of(data)
+    program = detect_lab_program(data)
     if program == "containerlab":
         return read_containerlab(data, notes)
     if program == "netlab":
         return read_netlab(data, notes)
     if program is not None:
-        source.error(0, (), f"cannot import files in the {program} format", _READ)
+        source.error(0, (), f"cannot import files in the {program} format", _SUPPORTED_FORMATS_HINT)
         return None
     graph = read_json_graph(data, source)
     if graph is None and not source.findings:
@@ -115,5 +117,5 @@ def _of_data(text: str, is_json: bool, source: Source, notes: Notes) -> Attribut
             if is_topology
             else "the file is not in a known graph format"
         )
-        source.error(0, (), message, _READ)
+        source.error(0, (), message, _SUPPORTED_FORMATS_HINT)
     return graph
