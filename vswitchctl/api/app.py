@@ -20,8 +20,8 @@ from vswitchctl.api.http.head import HeadAsGet
 from vswitchctl.api.http.idempotency import IdempotencyKeys
 from vswitchctl.api.http.limits import ApiLimits, BodyLimit
 from vswitchctl.api.openapi import TAGS, describe
-from vswitchctl.api.routes import acl_counters as acls
 from vswitchctl.api.routes import (
+    acl_counters,
     connections,
     doctor,
     events,
@@ -30,6 +30,7 @@ from vswitchctl.api.routes import (
     history,
     hosts,
     inventory,
+    live_migration,
     map,
     metrics,
     migrations,
@@ -51,9 +52,29 @@ from vswitchctl.page.files import Page
 from vswitchctl.pki.tokens import TokenService
 
 ROUTE_MODULES = (
-    *(map, verify, topology_text, nodes, topologies, history, operations, hosts, flows, acls, inventory),
+    map,
+    verify,
+    topology_text,
+    nodes,
+    topologies,
+    history,
+    operations,
+    hosts,
+    flows,
+    acl_counters,
+    inventory,
     objects,
-    *(policy, vms, migrations, trace, connections, health, doctor, events, metrics, tokens),
+    policy,
+    vms,
+    live_migration,
+    migrations,
+    trace,
+    connections,
+    health,
+    doctor,
+    events,
+    metrics,
+    tokens,
 )
 """The route modules, in the order in which the OpenAPI document lists them.
 

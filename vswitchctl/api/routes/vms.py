@@ -1,29 +1,18 @@
-"""API routes that list libvirt VMs, attach and detach NICs, migrate VMs and evacuate a host."""
+"""API routes that list the VMs of libvirt, and attach and detach their NICs."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
 from http import HTTPStatus
-from typing import Annotated, Any
+from typing import Annotated
 
-from anyio import CancelScope, CapacityLimiter, to_thread
 from fastapi import Query
-from fastapi.responses import StreamingResponse
-from starlette.types import Receive, Scope, Send
 
-from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, TenantDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
-from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
-from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.topology import Name, Topology
-from vswitchctl.model.views.common import View
 from vswitchctl.model.views.vms import (
-    EvacuationProgress,
-    EvacuationRequest,
     LibvirtNetworkView,
-    MigrationProgress,
-    MigrationRequest,
     NicRequest,
     VmView,
 )
@@ -39,16 +28,6 @@ Config = Annotated[
         )
     ),
 ]
-
-
-NDJSON = "application/x-ndjson"
-
-
-def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
-    """Return the OpenAPI description of an NDJSON reply whose lines are instances of `view`."""
-    schema = {"$ref": f"#/components/schemas/{view.__name__}"}
-    description = f"A stream of progress reports, with one {view.__name__} object per line."
-    return {200: {"description": description, "content": {NDJSON: {"schema": schema}}, "model": view}}
 
 
 @router.get("/vms")
@@ -86,96 +65,3 @@ def attach(domain: str, request: NicRequest, host: HostDep) -> None:
 def detach(domain: str, mac: str, host: HostDep, config: Config = False) -> None:
     """Detach a NIC from a VM. The request asks the operating system of the VM to release the NIC."""
     host.vms.detach(domain, mac, config=config)
-
-
-@router.post(
-    "/vms/{domain}/migration",
-    operation_id="migrate_vm",
-    response_class=StreamingResponse,
-    responses=_describe_stream(MigrationProgress),
-)
-async def migrate(
-    domain: str, request: MigrationRequest, host: HostDep, waiting: WaitingDep
-) -> StreamingResponse:
-    """Live-migrate a VM to another host, and stream one line of JSON for each step.
-
-    Closing the connection aborts the migration. If the VM is not running, only its definition is migrated,
-    and its disks must already be on the destination host.
-    """
-    return await _start_progress_stream(waiting, lambda: host.migration.migrate(domain, request))
-
-
-@router.delete("/vms/{domain}/migration", operation_id="abort_migration", status_code=HTTPStatus.NO_CONTENT)
-def abort(domain: str, host: HostDep) -> None:
-    """Abort the migration of a VM. The VM stays on this host.
-
-    This also works for a migration that was started with another tool, such as virsh. If the migration has a
-    progress stream, the stream reports the end of the migration.
-    """
-    host.migration.abort(domain)
-
-
-@router.post(
-    "/evacuation",
-    operation_id="evacuate_host",
-    response_class=StreamingResponse,
-    responses=_describe_stream(EvacuationProgress),
-)
-async def evacuate(request: EvacuationRequest, host: HostDep, waiting: WaitingDep) -> StreamingResponse:
-    """Migrate all VMs of this host to other hosts, a few VMs at a time.
-
-    The stream has one line for each step of each VM. If a VM cannot be migrated, its last line has the phase
-    'failed' and gives the reason. Closing the connection aborts the migrations in progress.
-    """
-    return await _start_progress_stream(waiting, lambda: host.migration.evacuate(request))
-
-
-@router.delete("/evacuation", operation_id="abort_evacuation", status_code=HTTPStatus.NO_CONTENT)
-def abort_evacuation(host: HostDep) -> None:
-    """Abort the evacuation of this host: abort the migrations in progress, and start no new migrations.
-
-    VMs that have already moved are not migrated back. The progress stream of the evacuation reports that the
-    evacuation has ended.
-    """
-    host.migration.abort_evacuation()
-
-
-async def _start_progress_stream(
-    waiting: CapacityLimiter, begin: Callable[[], Generator[MigrationProgress]]
-) -> StreamingResponse:
-    """Start a migration or an evacuation, and return a response that streams its progress.
-
-    If the first step fails, the client receives an ordinary error reply instead of a stream.
-    """
-    steps = await in_thread(waiting, begin)
-    first = await in_thread(waiting, lambda: next(steps, None))
-    return _MigrationStream(first, steps)
-
-
-class _MigrationStream(StreamingResponse):
-    """A stream of migration progress that aborts the migration if the client disconnects."""
-
-    def __init__(self, first: MigrationProgress | None, steps: Generator[MigrationProgress]) -> None:
-        lines = _serialize_steps(first, steps) if first is not None else ()
-        super().__init__(lines, media_type=NDJSON, headers=UNCOMPRESSED_HEADERS)
-        self._steps = steps
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        try:
-            await super().__call__(scope, receive, send)
-        finally:
-            with CancelScope(shield=True):
-                await to_thread.run_sync(self._steps.close)
-
-
-def _serialize_steps(first: MigrationProgress, steps: Iterator[MigrationProgress]) -> Iterator[str]:
-    """Yield one line of JSON for each step of a migration.
-
-    An error becomes the last line of the stream, because the HTTP status has already been sent.
-    """
-    yield first.model_dump_json() + "\n"
-    try:
-        for step in steps:
-            yield step.model_dump_json() + "\n"
-    except VswitchctlError as error:
-        yield MigrationProgress(phase="failed", error=str(error)).model_dump_json() + "\n"

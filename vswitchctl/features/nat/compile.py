@@ -12,7 +12,7 @@ from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.inputs import MISSING_MODULES, SYSTEM_DATAPATH
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
-from vswitchctl.features.lan.compile import bridge_gateways
+from vswitchctl.features.lan.compile_active_gateway import bridge_gateways
 from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops, bridge_translations
 from vswitchctl.model.switch import LanGateway, SwitchNat
 

@@ -1,0 +1,95 @@
+"""Decide from the received heartbeats whether this host is the active gateway host of a physical LAN."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import HEARTBEATS
+from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
+from vswitchctl.compiler.wiring import host_wiring
+from vswitchctl.compiler.wiring_builder import Wiring
+from vswitchctl.features.lan.compile_gateways import LanPlan, lan_plan
+from vswitchctl.features.nat.compile_translations import bridge_translations
+from vswitchctl.model.state.resources import AnsweredGateway, PortKey
+from vswitchctl.model.switch import LanGateway, SwitchNat
+
+ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
+"""Maps the bridge and port number of an uplink to the IDs of the heartbeats that the uplink receives."""
+
+
+@step(host_wiring, port_numbers, HEARTBEATS, compare=True)
+def _received_heartbeats(
+    wiring: Wiring, numbers: PortNumbers, by_port: Mapping[PortKey, frozenset[int]]
+) -> ReceivedHeartbeats:
+    received = {}
+    for key, marks in by_port.items():
+        spec = wiring.ovs.ports.get(key)
+        ofport = None if spec is None else numbers.get((key.bridge, spec.owner.entity.removeprefix("nodes/")))
+        if ofport is not None:
+            received[key.bridge, ofport] = marks
+    return received
+
+
+@step(forwarding_plan, lan_plan, port_numbers)
+def _standby_gateways(
+    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+) -> dict[str, tuple[LanGateway, ...]]:
+    return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
+
+
+@step(_standby_gateways, _received_heartbeats)
+def bridge_gateways(
+    standby: Mapping[str, Sequence[LanGateway]], received: ReceivedHeartbeats
+) -> dict[str, tuple[LanGateway, ...]]:
+    """Return the gateways of each bridge, each marked as active or standby.
+
+    A gateway is active if this host receives no heartbeats from any host that precedes it in the failover
+    order.
+    """
+
+    def with_role(bridge: str, gateway: LanGateway) -> LanGateway:
+        alive = received.get((bridge, gateway.ofport), frozenset())
+        is_active = gateway.before is not None and gateway.before.isdisjoint(alive)
+        return replace(gateway, answers=True) if is_active else gateway
+
+    return {
+        bridge: tuple(with_role(bridge, gateway) for gateway in gateways)
+        for bridge, gateways in standby.items()
+    }
+
+
+@step(bridge_gateways, bridge_translations, _received_heartbeats)
+def active_addresses(
+    by_bridge: Mapping[str, Sequence[LanGateway]],
+    nats: Mapping[str, Sequence[SwitchNat]],
+    received: ReceivedHeartbeats,
+) -> frozenset[AnsweredGateway]:
+    """Return the gateway addresses and outside NAT addresses that are active on this host.
+
+    The daemon announces each new entry on the physical LAN.
+    """
+    return frozenset(
+        entry
+        for bridge, gateways in by_bridge.items()
+        for gateway in gateways
+        for entry in _gateway_addresses(bridge, gateway, nats[bridge], received)
+    )
+
+
+def _gateway_addresses(
+    bridge: str, gateway: LanGateway, nats: Sequence[SwitchNat], received: ReceivedHeartbeats
+) -> Iterator[AnsweredGateway]:
+    place = bridge, gateway.ofport, gateway.tag, gateway.gateway
+    routers = [router for router in nats if router.tag == gateway.tag]
+    if gateway.answers:
+        alive = received.get((bridge, gateway.ofport), frozenset())
+        macs = {hop.mac for router in routers for hop in router.hops} | {router.host for router in routers}
+        addresses = *gateway.addresses, *((4, address) for address in gateway.pool)
+        yield AnsweredGateway(gateway.owner, *place, addresses, alive, tuple(sorted(macs)))
+    for router in routers:
+        for floating in router.floating:
+            if floating.address in gateway.own:
+                yield AnsweredGateway(router.owner, *place, ((4, floating.address),), frozenset())

@@ -1,0 +1,182 @@
+"""Compile the gateway MAC addresses and the heartbeat ports of each uplink to a physical LAN."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.feature_hooks import Memberships
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import LAYOUT, local_layout, uplink_nodes
+from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
+from vswitchctl.compiler.wiring_builder import HOST_END, WiringBuilder
+from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.features.nat.compile_translations import NatPlan, nat_plan
+from vswitchctl.model.document.device_names import device_name
+from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
+from vswitchctl.model.switch import LanGateway, LanWatch, Membership
+from vswitchctl.model.topology import Topology, Uplink
+from vswitchctl.topology.graph.paths import Forwarding, LinkIndex, wires
+from vswitchctl.topology.queries.routing import routed_subnets
+
+
+def heartbeat_end(uplink: str) -> str:
+    """Return the pseudo endpoint name that identifies the heartbeat port of an uplink.
+
+    The name cannot clash with a real endpoint, because no endpoint name contains two colons.
+    """
+    return f"{uplink}::heartbeat"
+
+
+def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
+    """Yield (uplink, bridge) for each uplink of this host that sends heartbeats.
+
+    `here` is the part of the topology that runs on this host.
+    """
+    if any(isinstance(node, Uplink) for node in here.nodes.values()) and topology.routers:
+        links = wires(topology)
+        for uplink, network in lan_gateways(topology, links).watched.items():
+            if uplink in here.nodes:
+                yield uplink, links.attached[network][uplink]
+
+
+@dataclass(frozen=True, slots=True)
+class _GatewayLocation:
+    """The location of a network's gateway: a bridge and an uplink of that bridge.
+
+    `before` contains the heartbeat IDs of the uplinks that precede this uplink in the failover order.
+    `before` is None if the gateway can never become active on this uplink.
+    """
+
+    bridge: str
+    uplink: str
+    network: str
+    before: frozenset[int] | None
+
+
+class LanPlan:
+    """The plan of the LAN gateways and heartbeat ports for the uplinks of the given bridges."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        links: LinkIndex,
+        tags: Mapping[str, int],
+        paths: Mapping[str, Forwarding],
+        bridges: frozenset[str],
+        nats: NatPlan,
+    ) -> None:
+        self._topology, self._tags, self._nats = topology, tags, nats
+        orders, watched = lan_gateways(topology, links)
+        self._places = [
+            _GatewayLocation(
+                bridge,
+                uplink,
+                network,
+                _preceding_heartbeat_ids(
+                    topology.name, uplink, [candidate for candidate in order if candidate in attached]
+                ),
+            )
+            for network, order in orders.items()
+            for attached in [paths[network].attached]
+            for uplink in links.lans[network]
+            if (bridge := attached.get(uplink, "")) in bridges
+        ]
+        self.watched = {
+            uplink: (bridge, network)
+            for uplink, network in watched.items()
+            if (bridge := links.attached[network][uplink]) in bridges
+        }
+
+    def amend_memberships(self, memberships: Memberships) -> None:
+        """Mark the ports that lead to a LAN with a gateway, and add the heartbeat ports to their networks."""
+        gateway_tags = defaultdict[tuple[str, str], set[int]](set)
+        for place in self._places:
+            for end in (place.uplink, HOST_END.format(place.uplink)):
+                gateway_tags[place.bridge, end].add(self._tags[place.network])
+        for port, tags in gateway_tags.items():
+            memberships[port] = [member._replace(gateway=member.tag in tags) for member in memberships[port]]
+        for uplink, (bridge, network) in self.watched.items():
+            membership = Membership(self._tags[network], None, flood=False, learn=False, gateway=True)
+            memberships[bridge, heartbeat_end(uplink)].append(membership)
+
+    def gateways(self, bridge: str, ofports: PortNumbers) -> Iterator[LanGateway]:
+        """Yield the gateways on a bridge's uplinks. Skip uplinks without an OpenFlow port number."""
+        for place in self._places:
+            ofport = ofports.get((bridge, place.uplink))
+            if place.bridge == bridge and ofport is not None:
+                yield self._gateway(place, ofport)
+
+    def _gateway(self, place: _GatewayLocation, ofport: int) -> LanGateway:
+        topology, network, node = self._topology, place.network, self._topology.nodes[place.uplink]
+        gateways, outer = routed_subnets(topology.networks[network]).values(), self._nats.on_lan(network)
+        return LanGateway(
+            Owner(topology.name, f"networks/{network}"),
+            self._tags[network],
+            ofport,
+            node.trunk.get(network) if isinstance(node, Uplink) else None,
+            mac_number(topology.gateway_mac(network)),
+            mac_number(topology.lan_gateway_mac(network, place.uplink)),
+            tuple(sorted((gateway.version, int(gateway)) for gateway in gateways)),
+            place.before,
+            pool=outer.pool,
+            own=outer.own,
+            others=outer.others,
+        )
+
+    def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
+        """Yield a `LanWatch` for each heartbeat port of a bridge."""
+        for uplink, (uplink_bridge, network) in self.watched.items():
+            numbers = ofports.get((bridge, heartbeat_end(uplink))), ofports.get((bridge, uplink))
+            if uplink_bridge == bridge and None not in numbers:
+                mac = mac_number(self._topology.lan_gateway_mac(network, uplink))
+                owner = Owner(self._topology.name, f"nodes/{uplink}")
+                yield LanWatch(owner, self._tags[network], numbers[0] or 0, numbers[1] or 0, mac)
+
+
+def _preceding_heartbeat_ids(topology: str, uplink: str, order: Sequence[str]) -> frozenset[int] | None:
+    if uplink not in order:
+        return None
+    return frozenset(mark(topology, other) for other in order[: order.index(uplink)])
+
+
+@step(LAYOUT, local_layout, uplink_nodes)
+def heartbeat_uplinks(
+    layout: Topology, local: Topology, uplinks: Mapping[str, Uplink]
+) -> list[tuple[str, str]]:
+    return list(find_heartbeat_uplinks(layout, local)) if uplinks else []
+
+
+def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> None:
+    for uplink, bridge in uplinks:
+        _add_heartbeat_ports(builder, uplink, bridge)
+
+
+def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
+    """Add a pair of patch ports to a bridge for the heartbeats of an uplink.
+
+    Open vSwitch sends and receives the heartbeats on the first port. Flows connect the second port to the
+    uplink, which may be a bond.
+    """
+    if (bridge, uplink) not in builder.ports:
+        return
+    owner = Owner(builder.topology.name, f"nodes/{uplink}")
+    first, second = (device_name(builder.topology.name, uplink, f"{bridge}::{end}") for end in "ab")
+    heartbeat_id = mark(builder.topology.name, uplink)
+    builder.add_port(bridge, heartbeat_end(uplink), second, OvsPortSpec(owner, "patch", first))
+    builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=heartbeat_id)
+
+
+@step(forwarding_plan, nat_plan)
+def lan_plan(plan: ForwardingPlan, nats: NatPlan) -> LanPlan:
+    return LanPlan(plan.topology, plan.links, plan.tags, plan.paths, plan.site.bridges, nats)
+
+
+@step(forwarding_plan, lan_plan, port_numbers)
+def heartbeat_watches(
+    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+) -> dict[str, tuple[LanWatch, ...]]:
+    return {bridge: tuple(lans.watches(bridge, numbers)) for bridge in plan.bridges}
