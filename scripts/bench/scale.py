@@ -40,7 +40,7 @@ from worlds import HOSTS, PORTS, Database, database, select, store, world
 from vswitchctl.cli.common.client import Client
 from vswitchctl.daemon import launch
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.server import DATABASE
+from vswitchctl.intent.schema_file import DATABASE
 from vswitchctl.lab.lab import API_SOCKET, LABS
 from vswitchctl.lab.machine import Machine
 from vswitchctl.model.topology import Topology

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
-from vswitchctl.intent.operations import operations
+from vswitchctl.intent.row_diff import operations
 from vswitchctl.intent.rows import to_part
-from vswitchctl.intent.server import DATABASE, schema_path
+from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.model.topology import Topology
 
 HOSTS, PORTS = 5, 50

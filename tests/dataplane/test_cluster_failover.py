@@ -19,7 +19,7 @@ from vswitchctl.cluster.quorum import has_lost_quorum
 from vswitchctl.diagnostics.doctor.collect import database_facts
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.client import DATABASE_TIMEOUT
-from vswitchctl.intent.server import DATABASE
+from vswitchctl.intent.schema_file import DATABASE
 from vswitchctl.settings import Settings
 
 MARGIN = 3.0

@@ -22,8 +22,8 @@ from tests.support.switch.instances import run
 from vswitchctl.drivers.processes.database_file import prepare_database
 from vswitchctl.errors import Conflict, NotFound, Outdated
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, MAX_GENERATIONS
-from vswitchctl.intent.past import UNKNOWN_SUMMARY
-from vswitchctl.intent.server import schema_path
+from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY
+from vswitchctl.intent.schema_file import schema_path
 from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.topology import Topology, entities

@@ -16,8 +16,8 @@ from pyroute2 import NFCTSocket
 
 from tests.support.switch.instances import HostNamespace
 from tests.support.traffic.silent_ends import SECONDS, opened
+from vswitchctl.drivers.conntrack.bulk_packing import UNSUPPORTED_PROTOCOL
 from vswitchctl.drivers.conntrack.kernel import put
-from vswitchctl.drivers.conntrack.packed import UNSUPPORTED_PROTOCOL
 from vswitchctl.model.state.conntrack import Connection, Ends
 
 ZONE = 5

@@ -15,7 +15,7 @@ from tests.support.switch.instances import run
 from vswitchctl.drivers.processes import database_file
 from vswitchctl.errors import Conflict, NotFound, Unreachable
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.server import schema_path
+from vswitchctl.intent.schema_file import schema_path
 from vswitchctl.model.views.tokens import NewToken, Role
 from vswitchctl.pki.tokens import TokenService
 

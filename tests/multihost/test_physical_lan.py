@@ -23,7 +23,7 @@ from tests.support.lab.site import SWITCH, Site
 from tests.support.paths import TOPOLOGIES
 from tests.support.traffic import broadcasts
 from tests.support.traffic.pings import unanswered
-from vswitchctl.features.lan.gateway_hosts import lan_gateways
+from vswitchctl.features.lan.failover_order import lan_gateways
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.time_scale import scaled

@@ -95,7 +95,7 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
         return _select_rules(client, f"{topology_name(client, file)}/{acl}")
     if name == "list":
         return rules
-    from vswitchctl.topology.nearest import suggest_name
+    from vswitchctl.topology.similar_names import suggest_name
 
     acl_names = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
     raise NotFound(

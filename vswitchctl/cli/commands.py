@@ -13,7 +13,7 @@ from typing import Any, Final
 import typer
 from typer.main import get_group
 
-from vswitchctl.cli.parsing.classes import Command, Group
+from vswitchctl.cli.parsing.command_classes import Command, Group
 from vswitchctl.cli.parsing.guesses import translate
 
 SECTIONS: Final = {

@@ -165,7 +165,7 @@ def shell(lab: LabArgument, host: HostArgument) -> None:
 
 
 def _run_on_host(name: str, host: str, command: list[str], more: dict[str, str]) -> int:
-    from vswitchctl.lab.inside import run_inside
+    from vswitchctl.lab.run_in_host import run_inside
 
     _require_root()
     machine, environment = _find_lab(name).inside(host)

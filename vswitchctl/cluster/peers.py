@@ -23,7 +23,7 @@ from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import FileBackedCache
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 CONNECT_TIMEOUT = scaled(2.0)
 """Another host must accept a connection within this many seconds.

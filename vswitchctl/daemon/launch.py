@@ -21,7 +21,7 @@ from vswitchctl.daemon.readiness import READY_FD
 from vswitchctl.daemon.service import Service
 from vswitchctl.drivers.dnsmasq.instance import stop_services
 from vswitchctl.drivers.host_ports import moved_devices
-from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.processes.embedded import Embedded, end_process, read_pid, system_ovs_running
 from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.drivers.processes.restart_log import RestartLog

@@ -25,7 +25,7 @@ from vswitchctl.reconcile.host_state import HostState, HostUses, StatusReporter
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import IntentStore
 from vswitchctl.reconcile.remote.connection import SwitchConnections
-from vswitchctl.reconcile.remote.known import KnownSwitches
+from vswitchctl.reconcile.remote.switch_list_file import KnownSwitches
 from vswitchctl.reconcile.remote.switches import RemoteSwitches
 from vswitchctl.reconcile.tap_guard import TapGuard
 

@@ -17,7 +17,7 @@ from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.diagnostics.telemetry.recorder import Recorder
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.place import OvsLocator
+from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.errors import RetryableError
 from vswitchctl.pipeline.punt import Answer, PacketIn, PacketOut
 from vswitchctl.reconcile.flow_replica import FlowReplica

@@ -14,8 +14,8 @@ from typing import Any
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
 from vswitchctl.intent.history import MAX_GENERATIONS
-from vswitchctl.intent.operations import Operation
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import CONFIRMATION
 from vswitchctl.model.state.intent import Unconfirmed
 

@@ -18,8 +18,8 @@ from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
+from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.intent.scope import Scope
-from vswitchctl.intent.server import DATABASE, schema_path
 from vswitchctl.intent.tables import (
     APPLIED,
     ARRIVAL,

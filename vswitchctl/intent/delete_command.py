@@ -18,9 +18,14 @@ from vswitchctl.intent.history import (
     describe_contents,
     form_of,
 )
-from vswitchctl.intent.operations import revision_guard
-from vswitchctl.intent.past import Step, add_generation_operations, next_generation, prune_history_operations
+from vswitchctl.intent.history_rows import (
+    Step,
+    add_generation_operations,
+    next_generation,
+    prune_history_operations,
+)
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import revision_guard
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.intent.tables import APPLIED, TOPOLOGY
 from vswitchctl.intent.write_command import unconfirmed_prefix, unknown_topology

@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from uuid import UUID, uuid5
 
-from vswitchctl.intent.operations import Operation
+from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
 

@@ -29,9 +29,9 @@ from vswitchctl.intent.member_notes import (
     dispute_note,
     read_notes,
 )
-from vswitchctl.intent.operations import Operation, revision_guard
 from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import Operation, revision_guard
 from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.intent import Intent, Stored

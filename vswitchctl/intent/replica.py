@@ -15,10 +15,10 @@ from uuid import UUID
 from vswitchctl.drivers.ovsidl import read_columns
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentIdl
+from vswitchctl.intent.history_rows import StoredHistory, read_history
 from vswitchctl.intent.member_claims import Claims, TakeoverClock, nic_identities
 from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_members
-from vswitchctl.intent.past import StoredHistory, read_history
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table

@@ -12,11 +12,11 @@ from typing import Any
 import vswitchctl
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.operations import Operation, set_columns
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import Operation, set_columns
 from vswitchctl.intent.tables import APPLIED, HOST, HOST_REPORT_TABLES, Value
 from vswitchctl.model.views.common import Status
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 
 class ReportCommand(IntentCommand):

@@ -6,7 +6,7 @@ from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.operations import set_columns
+from vswitchctl.intent.row_diff import set_columns
 from vswitchctl.intent.tables import TOKENS
 from vswitchctl.model.views.tokens import StoredToken
 

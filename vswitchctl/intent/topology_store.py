@@ -11,7 +11,7 @@ from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.delete_command import DeleteTopologyCommand
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, document_of, form_of
-from vswitchctl.intent.past import UNKNOWN_SUMMARY, StoredHistory, read_histories
+from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY, StoredHistory, read_histories
 from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
 from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology

@@ -31,18 +31,18 @@ from vswitchctl.intent.history import (
     summary,
     undo_patch,
 )
-from vswitchctl.intent.member_rows import guard_unchanged_members, member_addresses
-from vswitchctl.intent.operations import Operation, operations
-from vswitchctl.intent.own_rows import read_members
-from vswitchctl.intent.past import (
+from vswitchctl.intent.history_rows import (
     Step,
     StoredHistory,
     add_generation_operations,
     next_generation,
     replace_patch_operations,
 )
+from vswitchctl.intent.member_rows import guard_unchanged_members, member_addresses
+from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_decoding import sources_of
+from vswitchctl.intent.row_diff import Operation, operations
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.status_commands import await_removal
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed

@@ -220,7 +220,7 @@ class Machine:
         `report` is called with each line that the command prints.
         """
         with subprocess.Popen(
-            [sys.executable, "-Pm", "vswitchctl.lab.inside", str(self.directory), *arguments],
+            [sys.executable, "-Pm", "vswitchctl.lab.run_in_host", str(self.directory), *arguments],
             env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

@@ -31,8 +31,8 @@ from vswitchctl.model.views.vms import (
     MigrationRequest,
     MigrationWay,
 )
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.current_hosts import find_destination_hosts
+from vswitchctl.topology.similar_names import suggest_name
 
 REMOTE_LIBVIRT_REMEDY = (
     "on the destination host, run 'systemctl stop libvirtd.socket libvirtd-ro.socket libvirtd-admin.socket "

@@ -518,7 +518,7 @@ class LanGateway:
     - `mac` is the MAC address that this host uses for the gateway on the LAN.
     - `addresses` contains the gateway's addresses as (IP version, address).
     - `before` contains the heartbeat IDs of the hosts with a higher priority, and is None if this host cannot
-      become active (see `features/lan/gateway_hosts.py`).
+      become active (see `features/lan/failover_order.py`).
     - `answers` is true if this host is the active gateway host.
     - `pool` contains the NAT addresses for which the active gateway host also replies.
     - `own` contains the floating IPs that this host serves, and `others` the floating IPs of other hosts.

@@ -16,7 +16,7 @@ from vswitchctl.pipeline.actions import NICIRA
 from vswitchctl.pipeline.app import App
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import flow
-from vswitchctl.pipeline.kinds import HEAD
+from vswitchctl.pipeline.flow_kinds import HEAD
 from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import NEXT, Table
 

@@ -18,7 +18,7 @@ from typing import Protocol
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views import tokens as access
 from vswitchctl.model.views.tokens import Caller, CreatedToken, NewToken, StoredToken, TokenView, tenant_name
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 PREFIX = "vsc_"
 """Every token starts with this prefix, so that secret scanners find tokens in repositories and logs."""

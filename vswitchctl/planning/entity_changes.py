@@ -19,8 +19,8 @@ from vswitchctl.topology.checks.subject import Subject
 from vswitchctl.topology.document import sort_findings
 from vswitchctl.topology.loading.marked_data import place_in
 from vswitchctl.topology.members import addresses
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.routing import networks_of
+from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.topology.single_node import build_node_change, node_issues
 from vswitchctl.topology.validate import finding_at, validate_policy
 

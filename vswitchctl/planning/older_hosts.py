@@ -13,7 +13,7 @@ from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.similar_names import list_some
 
 ReadHosts = Callable[[], Mapping[str, StoredHost]]
 

@@ -29,8 +29,9 @@ from vswitchctl.planning.candidate import compile_candidate, filter_topology_flo
 from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
-from vswitchctl.planning.numbers import CandidateNumbers
+from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.older_hosts import refuse_new_keys
+from vswitchctl.planning.predicted_allocation import CandidateNumbers
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
@@ -42,7 +43,6 @@ from vswitchctl.planning.refuse import (
 )
 from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks, unreachable_address_warnings
 from vswitchctl.planning.remote import RemotePlanner
-from vswitchctl.planning.view import build_host_plan
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import (
     disconnected_vm_warnings,

@@ -16,8 +16,8 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.pipeline.app import App
+from vswitchctl.planning.host_changes import build_host_plan
 from vswitchctl.planning.refuse import refuse_conflicts
-from vswitchctl.planning.view import build_host_plan
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.handle import LoopHandle
 

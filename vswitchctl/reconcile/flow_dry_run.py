@@ -24,8 +24,8 @@ from vswitchctl.model.topology import device_name
 from vswitchctl.pipeline.cookies import resolve
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.decode_actions import actions_text
-from vswitchctl.pipeline.kinds import HEAD, Kinds, remove_meter, split_by_action
-from vswitchctl.pipeline.kinds import Kind as FlowKind
+from vswitchctl.pipeline.flow_kinds import HEAD, Kinds, remove_meter, split_by_action
+from vswitchctl.pipeline.flow_kinds import Kind as FlowKind
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.host_state import PLAN_CACHE_TIMEOUT
 from vswitchctl.reconcile.protocol import Ovs

@@ -16,7 +16,7 @@ from vswitchctl.model.state.resources import DesiredState, Owner, Remark
 from vswitchctl.model.topology import Uplink
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.protocol import Netlink
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 LOG = logging.getLogger(__name__)
 

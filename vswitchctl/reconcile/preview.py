@@ -5,7 +5,7 @@ from __future__ import annotations
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs
-from vswitchctl.pipeline.kinds import Kind as FlowKind
+from vswitchctl.pipeline.flow_kinds import Kind as FlowKind
 from vswitchctl.reconcile.device_diff import WiringPlan
 from vswitchctl.reconcile.diff import Delta, diff_flows
 from vswitchctl.reconcile.flow_replica import FlowReplica

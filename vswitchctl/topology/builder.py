@@ -12,7 +12,7 @@ from typing import Any, Self
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, mark, shown
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.topology.validate import assemble
 
 

@@ -34,9 +34,9 @@ from vswitchctl.model.topology import (
     with_trunk,
 )
 from vswitchctl.topology.addresses.automatic import Taken
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
+from vswitchctl.topology.similar_names import suggest_name
 
 OTHER_TENANT_MESSAGE: Final = (
     "another tenant already uses the NIC's MAC address; give the NIC another MAC address"

@@ -33,7 +33,7 @@ from vswitchctl.topology.change_set import (
 from vswitchctl.topology.checks.automatic_addresses import check_assigned_address_conflicts
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.loading.marked_data import Path
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.similar_names import list_some
 from vswitchctl.topology.validate import issues
 
 

@@ -70,7 +70,7 @@ from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.entity_changes import node_change
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 KINDS = {
     "bridge": "bridge",

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from tests.support.daemon import forked
 from tests.support.daemon.stack import Stack, machine, run, until
-from vswitchctl.intent.server import schema_path
+from vswitchctl.intent.schema_file import schema_path
 
 
 class Host(Stack):

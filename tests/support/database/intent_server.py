@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.switch.instances import end_process, run, short_directory, wait_exit
-from vswitchctl.intent.server import DATABASE, schema_path
+from vswitchctl.intent.schema_file import DATABASE, schema_path
 
 
 class IntentServer:

@@ -57,7 +57,7 @@ class Lab:
     def _inside(self, host: str) -> tuple[str, ...]:
         """What `lab exec` does, without a command line to load first. Signals reach the command."""
         directory = str(self.machine(host).directory)
-        return "env", f"PATH={self._path}", sys.executable, "-m", "vswitchctl.lab.inside", directory
+        return "env", f"PATH={self._path}", sys.executable, "-m", "vswitchctl.lab.run_in_host", directory
 
     def on(self, host: str, *argv: str) -> subprocess.CompletedProcess[str]:
         """A command there that has ended. Tests run hundreds, and `lab exec` takes ten times as long."""

@@ -46,7 +46,7 @@ class Site:
 
     def command(self, *argv: str) -> list[str]:
         """A command there, for `subprocess`."""
-        return [sys.executable, "-m", "vswitchctl.lab.inside", self._directory, *argv]
+        return [sys.executable, "-m", "vswitchctl.lab.run_in_host", self._directory, *argv]
 
     def run(self, *argv: str, check: bool = True) -> str:
         done = subprocess.run(self.command(*argv), capture_output=True, text=True, timeout=60, check=False)

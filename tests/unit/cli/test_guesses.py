@@ -18,7 +18,7 @@ from vswitchctl.cli.main import app
 from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.guesses import GROUPS, LISTING_COMMANDS, translate
 from vswitchctl.errors import UserError
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 ROOT: Any = typer.main.get_command(app)
 

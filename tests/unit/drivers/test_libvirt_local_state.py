@@ -9,7 +9,7 @@ import libvirt
 import pytest
 
 from tests.support.samples.libvirt_objects import HERE, Answers, domain
-from vswitchctl.drivers.libvirt.belongings import find_local_items, refuse_unaccepted_losses
+from vswitchctl.drivers.libvirt.local_vm_state import find_local_items, refuse_unaccepted_losses
 from vswitchctl.drivers.libvirt.migrate import undefine
 from vswitchctl.drivers.libvirt.shared_storage import is_shared
 from vswitchctl.errors import UserError

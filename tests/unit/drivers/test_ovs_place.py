@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from vswitchctl.drivers.ovsdb import place as ovs_place
-from vswitchctl.drivers.ovsdb.place import OvsLocator, start_remedy
+from vswitchctl.drivers.ovsdb import ovs_locations as ovs_place
+from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator, start_remedy
 from vswitchctl.settings import Settings
 
 

@@ -18,10 +18,10 @@ from tests.support.simulation.strategies import topologies
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_meters, allocate_tags, allocate_zones
 from vswitchctl.intent.extra_keys import keys_without_column
-from vswitchctl.intent.operations import operations
 from vswitchctl.intent.row_decoding import to_stored
+from vswitchctl.intent.row_diff import operations
 from vswitchctl.intent.rows import UPLINKS, Part, allocate_positions, to_part
-from vswitchctl.intent.server import DATABASE, schema_path
+from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.intent.tables import (
     ARRIVAL,
     CLAIM,

@@ -6,7 +6,7 @@ from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline.actions import Action, encoded, load, move, output, set_field
 from vswitchctl.pipeline.encode import Match, flow
 from vswitchctl.pipeline.fields import CT_STATE, ETH_DST, ETH_SRC, IN_PORT
-from vswitchctl.pipeline.kinds import MAX_CACHED_LAYOUTS, Kinds, kind, remove_meter, split_by_action
+from vswitchctl.pipeline.flow_kinds import MAX_CACHED_LAYOUTS, Kinds, kind, remove_meter, split_by_action
 from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import Table
 

@@ -36,8 +36,8 @@ from vswitchctl.model.state.resources import (
 )
 from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.reconcile.remote.known import KnownSwitches
 from vswitchctl.reconcile.remote.merged_passes import merge_desired, restrict_to_declared
+from vswitchctl.reconcile.remote.switch_list_file import KnownSwitches
 
 PLACE = "ssl:198.51.100.7:6640"
 

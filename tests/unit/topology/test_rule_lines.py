@@ -10,8 +10,8 @@ import pytest
 
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.allocation import allocate_tags
-from vswitchctl.intent.operations import operations
 from vswitchctl.intent.row_decoding import sources_of
+from vswitchctl.intent.row_diff import operations
 from vswitchctl.intent.rows import to_part
 from vswitchctl.model.state.intent import PolicyChange, Stored
 from vswitchctl.model.topology import Topology

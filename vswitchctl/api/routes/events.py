@@ -17,7 +17,7 @@ from vswitchctl.api.pagination import array
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 HEARTBEAT_INTERVAL = 15.0
 """The number of idle seconds after which the event stream sends an SSE comment as a heartbeat.

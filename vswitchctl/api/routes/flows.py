@@ -20,7 +20,7 @@ from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("flows", "/flows")
 

@@ -22,7 +22,7 @@ from vswitchctl.model.views.connections import MacKind, MacQuery, MacView, Meter
 from vswitchctl.model.views.entities import GroupView, NetworkView, QosView, RouterView
 from vswitchctl.model.views.inventory import BridgeView, LinkView, PortView, TenantView
 from vswitchctl.model.views.verify import ProtectionView
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router()
 

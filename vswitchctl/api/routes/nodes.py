@@ -26,7 +26,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.planning.entity_changes import planned_document
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("nodes", "/topologies/{topology}/nodes")
 

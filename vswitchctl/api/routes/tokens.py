@@ -11,7 +11,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role, TokenView, tenant_name
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("tokens", "/tokens")
 

@@ -390,7 +390,7 @@ def _unknown_topology_remedy(name: str, known: list[str], listing: str) -> str:
 
     The advice is the most similar name, a short list of all names, or the command that lists the topologies.
     """
-    from vswitchctl.topology.nearest import suggest_name
+    from vswitchctl.topology.similar_names import suggest_name
 
     return suggest_name(name, known, "choose from") or (
         f"to list the topologies, run: {listing}" if known else "apply a topology first"

@@ -25,7 +25,7 @@ Many object types have short names, so a lower value would produce a suggestion 
 
 
 def similar_noun(word: str) -> str | None:
-    from vswitchctl.topology.nearest import nearest
+    from vswitchctl.topology.similar_names import nearest
 
     return nearest(word, NOUNS, cutoff=MIN_SIMILARITY)
 
@@ -42,7 +42,7 @@ def unknown_noun(word: str, name: str | None) -> UserError:
 
 def unknown_word(word: str, names: Sequence[str]) -> NotFound:
     """Return the error for a word that is neither an object type nor the name of an object."""
-    from vswitchctl.topology.nearest import nearest
+    from vswitchctl.topology.similar_names import nearest
 
     similar = nearest(word, [*NOUNS, *names], cutoff=MIN_SIMILARITY) or nearest(word, names)
     remedy = f"did you mean '{similar}'?" if similar else ALL_NOUNS
@@ -51,7 +51,7 @@ def unknown_word(word: str, names: Sequence[str]) -> NotFound:
 
 def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
     """Return the advice for an unknown name: a similar object name, or a list of the existing names."""
-    from vswitchctl.topology.nearest import list_some, nearest
+    from vswitchctl.topology.similar_names import list_some, nearest
 
     usual_names = list(dict.fromkeys(next(iter(noun.names(view))) for view in views))
     all_names = dict.fromkeys([*usual_names, *(alias for view in views for alias in noun.all_names(view))])
@@ -62,7 +62,7 @@ def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
 
 def missing_hosts_text(site: Site) -> str:
     """Return a suffix for a 'not found' error that names the hosts that did not reply, if any."""
-    from vswitchctl.topology.nearest import list_some
+    from vswitchctl.topology.similar_names import list_some
 
     hosts = sorted(site.missing_hosts.keys() - {"*"})
     return (

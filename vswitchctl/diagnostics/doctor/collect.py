@@ -26,7 +26,7 @@ from vswitchctl.drivers.dnsmasq.instance import DIRECTORY, service_problems
 from vswitchctl.drivers.echo import ping_addresses
 from vswitchctl.drivers.netlink import NetlinkDriver
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
-from vswitchctl.drivers.ovsdb.place import OvsLocator
+from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.drivers.processes.restart_log import RestartLog
 from vswitchctl.drivers.processes.supervisor_process import has_supervisor_died
@@ -34,7 +34,7 @@ from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.feature import load_hooks
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.server import schema_path
+from vswitchctl.intent.schema_file import schema_path
 from vswitchctl.model.flow import cookie, table_id
 from vswitchctl.model.state.bond import BondState
 from vswitchctl.model.state.domains import DEFAULT_MTU, Domain, ObservedDomains, VifKey

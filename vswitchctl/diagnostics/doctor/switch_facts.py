@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.ovsdb.select import Row, as_list, select
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError

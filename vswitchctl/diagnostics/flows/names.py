@@ -13,9 +13,9 @@ from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
 from vswitchctl.model.topology import EndpointNode, Link, LinuxBridge, Uplink, link_name, split_end
-from vswitchctl.pipeline.words import Names
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.topology.queries.hashed_numbers import number_acl_sets, router_numbers
+from vswitchctl.topology.similar_names import suggest_name
 
 
 @dataclass(frozen=True, slots=True)

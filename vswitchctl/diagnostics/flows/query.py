@@ -24,9 +24,9 @@ from vswitchctl.pipeline.actions import load
 from vswitchctl.pipeline.app import installed_tables
 from vswitchctl.pipeline.decode import describe
 from vswitchctl.pipeline.fields import IN_PORT
+from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
-from vswitchctl.pipeline.words import Names, action_words, match_words
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 Drift = Literal["", "missing", "differs", "stale"]
 

@@ -16,7 +16,7 @@ from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.field_text import FRAGMENTS, is_ipv4, is_ipv6
 from vswitchctl.pipeline.fields import EXPERIMENTER, FIELDS, HAS_MASK, Field
 from vswitchctl.pipeline.registers import REGISTERS
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 ALIASES = {
     "eth_src": "dl_src",

@@ -8,7 +8,7 @@ from typing import Final
 
 from vswitchctl.diagnostics.health.feature_hooks import HealthSources
 from vswitchctl.diagnostics.health.observer import HealthSnapshot, Observer
-from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause

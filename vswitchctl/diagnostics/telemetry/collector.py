@@ -21,7 +21,7 @@ from vswitchctl.feature import load_hooks
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.views.events import EventKind
 from vswitchctl.model.views.health import Health, HealthView, ReadHealth, is_switch_stopped
-from vswitchctl.pipeline.words import table_word
+from vswitchctl.pipeline.flow_descriptions import table_word
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 

@@ -23,7 +23,7 @@ from vswitchctl.diagnostics.tracing.conntrack_entries import (
 )
 from vswitchctl.diagnostics.tracing.walk import ConntrackLookup
 from vswitchctl.errors import UserError
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 
 class GivenConnection(NamedTuple):

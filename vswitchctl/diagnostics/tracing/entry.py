@@ -15,8 +15,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, link_name, split_end
 from vswitchctl.topology.graph.paths import forwarding, pair
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.virtual_ips import sort_virtual_ips_last
+from vswitchctl.topology.similar_names import suggest_name
 
 
 @dataclass(frozen=True)

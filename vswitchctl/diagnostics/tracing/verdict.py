@@ -17,13 +17,13 @@ from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words, table_word
 from vswitchctl.pipeline.tables import (
     CLASSIFY,
     FLOOD,
     L2_LOOKUP,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
-from vswitchctl.pipeline.words import Names, action_words, match_words, table_word
 
 
 class Destination(NamedTuple):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from vswitchctl.errors import NotFound
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import split_end
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.vm_references import named_ends
+from vswitchctl.topology.similar_names import suggest_name
 
 
 def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:

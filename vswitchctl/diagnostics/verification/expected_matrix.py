@@ -27,11 +27,11 @@ from vswitchctl.diagnostics.verification.endpoints import (
 from vswitchctl.diagnostics.verification.outside import map_nat_addresses
 from vswitchctl.errors import NotFound
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS, Prefixes, Ruling, Rulings
 from vswitchctl.topology.queries.routing import outer_routes
 from vswitchctl.topology.queries.traffic_classes import SOURCE_PORT, UDP, Traffic, list_traffic_classes
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
+from vswitchctl.topology.similar_names import suggest_name
 
 DHCP_PORTS = {4: (67, 68), 6: (547, 546)}
 """This table maps each IP version to the UDP ports of DHCP servers and DHCP clients.

@@ -20,7 +20,7 @@ from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_ACK, NLM_F_CREATE, NLM_F_R
 from pyroute2.netlink.nfnetlink import NFNL_SUBSYS_CTNETLINK
 from pyroute2.netlink.nfnetlink import nfctsocket as ct
 
-from vswitchctl.drivers.conntrack.packed import (
+from vswitchctl.drivers.conntrack.bulk_packing import (
     ECHO_REPLY_TYPES,
     ECHO_REQUEST_TYPES,
     Columns,

@@ -18,7 +18,7 @@ from functools import lru_cache
 from struct import pack
 from typing import NamedTuple
 
-from vswitchctl.drivers.conntrack.packed import (
+from vswitchctl.drivers.conntrack.bulk_packing import (
     ECHO_REPLY_TYPES,
     ECHO_REQUEST_TYPES,
     Columns,

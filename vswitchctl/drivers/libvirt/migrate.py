@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import libvirt
 
-from vswitchctl.drivers.libvirt.belongings import (
+from vswitchctl.drivers.libvirt.local_vm_state import (
     LocalItem,
     find_local_items,
     has_emulated_tpm,

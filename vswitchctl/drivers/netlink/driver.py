@@ -13,6 +13,7 @@ from pyroute2.netlink import rtnl
 
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
+from vswitchctl.drivers.netlink.device_usage import device_uses
 from vswitchctl.drivers.netlink.epoll import URGENT, Mounts, Watch
 from vswitchctl.drivers.netlink.host import HostNamespaces
 from vswitchctl.drivers.netlink.host_filters import HostFilters
@@ -27,7 +28,6 @@ from vswitchctl.drivers.netlink.parse import Link, parse_ingress_index, parse_li
 from vswitchctl.drivers.netlink.qdiscs import link_speeds, root_qdiscs
 from vswitchctl.drivers.netlink.reader import Assembler, read_contents, read_taps
 from vswitchctl.drivers.netlink.remover import Remover
-from vswitchctl.drivers.netlink.uses import device_uses
 from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.drivers.netns import NETNS_DIR, open_namespace, run_in_thread
 from vswitchctl.errors import ApplyError

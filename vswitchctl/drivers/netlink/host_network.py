@@ -12,8 +12,8 @@ from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_PERMANENT
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_UP
 
+from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
 from vswitchctl.drivers.netlink.message import RT_SCOPE_UNIVERSE, RT_TABLE_MAIN
-from vswitchctl.drivers.netlink.uses import UPPER_DEVICE_KINDS
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import parse_alias

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
+from vswitchctl.drivers.netlink.device_usage import UPPER_DEVICE_KINDS
 from vswitchctl.drivers.netlink.host import Contents
 from vswitchctl.drivers.netlink.parse import TAP, Link
-from vswitchctl.drivers.netlink.uses import UPPER_DEVICE_KINDS
 from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
 from vswitchctl.model.state.resources import Owner
 

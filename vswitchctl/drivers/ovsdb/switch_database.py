@@ -13,7 +13,7 @@ from uuid import UUID
 from ovs.db import idl
 
 from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
-from vswitchctl.drivers.ovsdb.place import start_remedy
+from vswitchctl.drivers.ovsdb.ovs_locations import start_remedy
 from vswitchctl.drivers.ovsdb.replica_schema import SCHEMA, idl_schema
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import Identity

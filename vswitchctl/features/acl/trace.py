@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.tracing.stages.context import Context
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import Stage, StageKind, Verdict
+from vswitchctl.pipeline.flow_descriptions import match_words
 from vswitchctl.pipeline.punt import MAGIC, Opcode
 from vswitchctl.pipeline.registers import ACL_SET, PUNT_REASON
 from vswitchctl.pipeline.tables import (
@@ -27,7 +28,6 @@ from vswitchctl.pipeline.tables import (
     CT_FROM,
     CT_TO,
 )
-from vswitchctl.pipeline.words import match_words
 
 ACL_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
 CT_TABLES = frozenset({CT_FROM.id, CT_TO.id})

@@ -15,8 +15,8 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import split_end
 from vswitchctl.model.views.connections import ConnectionQuery
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards
+from vswitchctl.topology.similar_names import suggest_name
 
 
 @dataclass(frozen=True)

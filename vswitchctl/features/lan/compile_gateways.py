@@ -13,7 +13,7 @@ from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.inputs import LAYOUT, local_layout, uplink_nodes
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring_builder import HOST_END, WiringBuilder
-from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.features.nat.compile_translations import NatPlan, nat_plan
 from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey

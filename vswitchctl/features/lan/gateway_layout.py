@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import NamedTuple
 
-from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.model.document.placement import daemons, is_here
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import entries, wires

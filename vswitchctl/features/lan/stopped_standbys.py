@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
-from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.topology import Topology

@@ -11,7 +11,7 @@ from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.doctor import FindingView
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 _finding = partial(FindingView, area="libvirt", level="warning")
 

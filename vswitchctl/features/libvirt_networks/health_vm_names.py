@@ -14,8 +14,8 @@ from vswitchctl.diagnostics.health.topology_cache import TopologyCache
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.views.health import Health, HealthView
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.vm_references import VmReference, vm_references
+from vswitchctl.topology.similar_names import list_some
 
 
 class NameObserver:

@@ -36,7 +36,7 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import Fact
 from vswitchctl.time_scale import scaled
 from vswitchctl.topology.members import effective
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 from vswitchctl.worker import Worker
 
 LOG = logging.getLogger(__name__)

@@ -8,7 +8,7 @@ from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.members import ManagedLibvirtNetwork
 from vswitchctl.model.views.plan import ChangeView
 from vswitchctl.planning.feature_hooks import HostPlan, PlanHooks, ResourcePlan
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 KIND = "libvirt-network"
 

@@ -14,7 +14,7 @@ from vswitchctl.memo import Latest
 from vswitchctl.model.state.members import libvirt_names
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.host_state import EntityStatus, StatusInputs
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Address, ip_network
 
-from vswitchctl.features.nat.checks_targets import check_targets
+from vswitchctl.features.nat.checks_forwards_and_floating_ips import check_targets
 from vswitchctl.model.document.nat import Range
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Network, Router, split_end

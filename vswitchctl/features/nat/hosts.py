@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from vswitchctl.features.lan.gateway_hosts import lan_gateways, mark
+from vswitchctl.features.lan.failover_order import lan_gateways, mark
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.paths import wires

@@ -11,8 +11,8 @@ from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.graph.paths import joins_by_linux_bridges
 from vswitchctl.topology.loading.marked_data import Path
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import AnyNetwork, RoutedSubnets, routed_subnets
+from vswitchctl.topology.similar_names import list_some
 
 NEXT_HOP_REMEDY = (
     "use an endpoint's address as the next hop. The address must be in the endpoint's 'ip' key or "

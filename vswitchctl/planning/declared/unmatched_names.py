@@ -9,7 +9,6 @@ from typing import Final
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.plan import NameUse, UnmatchedName
-from vswitchctl.topology.nearest import nearest
 from vswitchctl.topology.queries.vm_references import (
     VmReference,
     claimants,
@@ -18,6 +17,7 @@ from vswitchctl.topology.queries.vm_references import (
     split_reference_port,
     vm_references,
 )
+from vswitchctl.topology.similar_names import nearest
 
 MIN_SIMILARITY: Final = 0.7
 """The minimum similarity for suggesting a domain's name. 'wbe1' and 'web1' have a similarity of 0.75."""

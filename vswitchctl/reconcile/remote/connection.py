@@ -18,7 +18,7 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.protocol import IntentStore, Ovs
-from vswitchctl.reconcile.remote.known import BridgesByTopology
+from vswitchctl.reconcile.remote.switch_list_file import BridgesByTopology
 from vswitchctl.reconcile.remote.switches import NoKernel, ReadOnlyIntentStore
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
 from vswitchctl.time_scale import scaled

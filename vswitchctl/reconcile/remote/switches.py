@@ -25,13 +25,13 @@ from vswitchctl.model.topology import Bridge, Topology
 from vswitchctl.reconcile.loop import Loop
 from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, Watcher
 from vswitchctl.reconcile.protocol import Progress
-from vswitchctl.reconcile.remote.known import BridgesByTopology, KnownSwitches
 from vswitchctl.reconcile.remote.merged_passes import (
     merge_desired,
     merge_observed_ovs,
     merge_outcomes,
     restrict_to_declared,
 )
+from vswitchctl.reconcile.remote.switch_list_file import BridgesByTopology, KnownSwitches
 from vswitchctl.time_scale import scaled
 
 LOG = logging.getLogger(__name__)

@@ -13,8 +13,8 @@ from vswitchctl.topology.addresses.subnet_index import SubnetIndex, index_subnet
 from vswitchctl.topology.checks.subject import Issue, PlacedInterface, Subject
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.loading.marked_data import Path
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import find_off_prefix_gateways, routed_subnets
+from vswitchctl.topology.similar_names import list_some
 
 IPV6_MIN_MTU = 1280
 """The minimum MTU, in bytes, that IPv6 requires of every link (RFC 8200 section 5)."""

@@ -9,8 +9,8 @@ from vswitchctl.topology.addresses.pools import strip_prefix_length
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.similar_names import list_some
 
 
 def check_ranges(subject: Subject) -> Iterator[Issue]:

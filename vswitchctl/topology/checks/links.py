@@ -24,7 +24,7 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.topology.checks.subject import Issue, Subject, WiredLink
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.similar_names import list_some
 
 
 def check_ends_exist(subject: Subject) -> Iterator[Issue]:

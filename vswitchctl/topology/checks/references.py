@@ -8,7 +8,7 @@ from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.topology import VLAN_MAX, EndpointNode, Lan, LinuxBridge, Uplink, split_end
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.similar_names import list_some
 
 
 def check_tenants_exist(subject: Subject) -> Iterator[Issue]:

@@ -29,8 +29,8 @@ from vswitchctl.topology.document import Severity
 from vswitchctl.topology.graph.partitions import Partitions
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import suggest_name
 from vswitchctl.topology.queries.routing import AnyAddress, routers_of
+from vswitchctl.topology.similar_names import suggest_name
 
 MAX_SUGGESTIONS = 200
 """The maximum number of "did you mean" suggestions for one document.

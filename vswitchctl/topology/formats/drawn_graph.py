@@ -16,7 +16,7 @@ from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.foreign_attributes import add_import_hint
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Place, Source, shown
-from vswitchctl.topology.nearest import nearest
+from vswitchctl.topology.similar_names import nearest
 
 _MIN_TYPO_SIMILARITY: Final = 0.75
 """The minimum similarity at which an unknown node kind counts as a typo of a valid kind.

@@ -15,7 +15,7 @@ from vswitchctl.model.topology import Link
 from vswitchctl.topology.formats.naming import as_name
 from vswitchctl.topology.loading.marked_data import Place, Source, shown
 from vswitchctl.topology.loading.unknown_keys import short_keys
-from vswitchctl.topology.nearest import nearest
+from vswitchctl.topology.similar_names import nearest
 
 DRAWING: Final = frozenset(
     (

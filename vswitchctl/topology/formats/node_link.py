@@ -8,7 +8,7 @@ from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS, add_import_hint
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, Source, shown
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 _EDGE_KEYS: Final = ("links", "edges")
 _NODE_LINK_KEYS: Final = ("directed", "multigraph", "graph", "nodes", *_EDGE_KEYS)

@@ -12,7 +12,7 @@ from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
-from vswitchctl.topology.nearest import nearest, suggest_name
+from vswitchctl.topology.similar_names import nearest, suggest_name
 
 ErrorExplanation = tuple[str, str, Path]
 """A tuple of the error message, the suggested fix, and the keys to append to the error's path."""

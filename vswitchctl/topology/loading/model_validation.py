@@ -31,7 +31,7 @@ from vswitchctl.topology.loading.marked_data import (
     shown,
 )
 from vswitchctl.topology.loading.unknown_keys import keys_at
-from vswitchctl.topology.nearest import nearest
+from vswitchctl.topology.similar_names import nearest
 
 BOOLEAN_KEYS: Final = frozenset(
     name

@@ -19,7 +19,7 @@ from vswitchctl.model.topology import (
 )
 from vswitchctl.topology.loading.key_paths import declarations_at
 from vswitchctl.topology.loading.marked_data import Path
-from vswitchctl.topology.nearest import nearest
+from vswitchctl.topology.similar_names import nearest
 
 _DNS_SERVERS: Final = (
     "list the upstream DNS servers under 'resolvers', because the network's DHCP service also acts as the "

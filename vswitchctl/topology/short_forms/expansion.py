@@ -13,7 +13,7 @@ from vswitchctl.model.topology import NAME
 from vswitchctl.topology.checks.subject import MAX_SUGGESTIONS
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Finding, Severity
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, Path, Place, mark, path_text
-from vswitchctl.topology.nearest import suggest_name
+from vswitchctl.topology.similar_names import suggest_name
 
 MAX_NAME_LENGTH: Final = 63
 ENDPOINT_KINDS: Final = ("namespace", "tun", "vm")

@@ -12,10 +12,10 @@ from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.topology.loading.error_messages import kind_of
 from vswitchctl.topology.loading.marked_data import MarkedDict, MarkedList, mark, shown
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.short_forms.bridge_keys import BRIDGE_KINDS, BridgeKey, NodeKeys
 from vswitchctl.topology.short_forms.expansion import Expansion, Origin, is_name
 from vswitchctl.topology.short_forms.name_lists import ALL, read_names
+from vswitchctl.topology.similar_names import list_some
 
 SPANNING_KINDS: Final = ("lan", "overlay")
 DEFAULT_PREFIX: Final = "br-"

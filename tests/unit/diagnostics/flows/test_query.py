@@ -29,7 +29,7 @@ from vswitchctl.model.views.flow_query import FlowQuery
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.decode import describe
-from vswitchctl.pipeline.words import Names, action_words, match_words
+from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words
 from vswitchctl.topology.load import load
 
 __all__ = ["compiled"]

@@ -15,7 +15,7 @@ from tests.support.simulation.flow_tables import Frame
 from tests.support.simulation.physical_switch import SiteFabric
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
 from vswitchctl.diagnostics.telemetry.derive_events import derive_events
-from vswitchctl.features.lan.gateway_hosts import MAX_GATEWAY_HOSTS, lan_gateways, mark
+from vswitchctl.features.lan.failover_order import MAX_GATEWAY_HOSTS, lan_gateways, mark
 from vswitchctl.features.lan.stopped_standbys import find_stopped_standbys
 from vswitchctl.model.state.resources import DesiredState, Facts
 from vswitchctl.model.topology import Topology

@@ -15,7 +15,7 @@ from vswitchctl.model.state.members import Member, is_ours, network_uuid, node_n
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.members import with_members
-from vswitchctl.topology.queries.libvirt_networks import list_desired_libvirt_networks
+from vswitchctl.topology.queries.desired_libvirt_networks import list_desired_libvirt_networks
 
 MAC, URI, WEB = "52:54:00:00:00:01", "qemu:///system", Owner("site", "networks/web")
 SITE = """

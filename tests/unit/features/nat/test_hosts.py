@@ -11,7 +11,7 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
 from vswitchctl.compiler.compile import compile_topology, with_placeholder_ofports
-from vswitchctl.features.lan.gateway_hosts import mark
+from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.nat.hosts import Candidate, find_source_host, shared_routers
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.model.topology import Topology

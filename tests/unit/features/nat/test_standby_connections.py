@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.simulation.compiled import allocated
-from vswitchctl.features.lan.gateway_hosts import mark
+from vswitchctl.features.lan.failover_order import mark
 from vswitchctl.features.nat.hosts import shared_routers
 from vswitchctl.features.nat.standby_connections import NatStandby
 from vswitchctl.reconcile.snapshot import Snapshot

@@ -14,8 +14,8 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.trace import Stage, StageKind
 from vswitchctl.pipeline import cookies
+from vswitchctl.pipeline.flow_descriptions import Names
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
-from vswitchctl.pipeline.words import Names
 
 
 @dataclass(frozen=True)

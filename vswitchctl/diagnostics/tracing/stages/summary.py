@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.tracing.verdict import Destination, describe_endpoin
 from vswitchctl.model.topology import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import Stage
 from vswitchctl.pipeline.tables import CLASSIFY
-from vswitchctl.topology.nearest import list_some
+from vswitchctl.topology.similar_names import list_some
 
 
 def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:

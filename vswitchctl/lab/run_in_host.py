@@ -1,6 +1,6 @@
 """Run a command on a lab host, and exit with the command's exit code.
 
-Usage: `python -m vswitchctl.lab.inside DIRECTORY COMMAND...`.
+Usage: `python -m vswitchctl.lab.run_in_host DIRECTORY COMMAND...`.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from vswitchctl.intent.history import MAX_GENERATIONS, Form, Patch, apply_patch, decode_patch, encode_patch
-from vswitchctl.intent.operations import Operation
+from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
 

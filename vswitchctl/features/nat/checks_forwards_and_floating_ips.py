@@ -13,7 +13,6 @@ from vswitchctl.model.topology import Router
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.checks.vm_references import check_no_port_number, reference_issues, unknown_endpoint
 from vswitchctl.topology.loading.marked_data import Path, shown
-from vswitchctl.topology.nearest import list_some
 from vswitchctl.topology.queries.nat import (
     forward_address,
     inner_address,
@@ -21,6 +20,7 @@ from vswitchctl.topology.queries.nat import (
     split_port,
 )
 from vswitchctl.topology.queries.vm_references import VmName, parse_reference
+from vswitchctl.topology.similar_names import list_some
 
 
 def check_targets(subject: Subject) -> Iterator[Issue]:
