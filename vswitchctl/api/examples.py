@@ -15,8 +15,7 @@ from vswitchctl.diagnostics.health.problems import group_faults
 from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.topology import Group, Network, Qos, Router, RouterRoute, Topology
-from vswitchctl.model.views import connections, trace, verify, vms
-from vswitchctl.model.views import entities as nouns
+from vswitchctl.model.views import connections, entities, trace, verify, vms
 from vswitchctl.model.views import topology as topology_views
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.common import Problem, Status
@@ -91,7 +90,7 @@ SOURCES: Final = {"topology": "web.yaml:1", "nodes/web1": "web.yaml:7", "acls/we
 
 DOCUMENT: Final = Topology.model_validate(TOPOLOGY)
 
-VALIDATION_ERROR: Final = nouns.DocumentFindingView(
+VALIDATION_ERROR: Final = entities.DocumentFindingView(
     severity="error", file="web.yaml", line=10, path="nodes.web1.interfaces.eth0.network",
     message="unknown network 'red-wb'", remedy="did you mean 'red-web'?",
 )  # fmt: skip
@@ -163,8 +162,8 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
             ),
         ),
     ),
-    nouns.TopologyText(text="name: web\ntenants: {red: {}}\n", file="web.yaml"),
-    nouns.ReadTopology(document=None, findings=(VALIDATION_ERROR,)),
+    entities.TopologyText(text="name: web\ntenants: {red: {}}\n", file="web.yaml"),
+    entities.ReadTopology(document=None, findings=(VALIDATION_ERROR,)),
     PlanView(
         topology=NAME, generation=6, changes=(CHANGE,),
         flows=(FlowCount(bridge="br-web", add=24, change=2),),
@@ -187,27 +186,28 @@ _MODELS: Final[tuple[BaseModel, ...]] = (
         id="3f0c9a51d2b7", topology=NAME, kind="apply", generation=7, state=OperationState.DONE, done=5,
         total=5, step="done", seconds=0.21,
     ),
-    nouns.ValidationView(
-        valid=False, findings=(VALIDATION_ERROR,), acls=(nouns.AclCostView(acl="web", rules=(2,), flows=2),)
+    entities.ValidationView(
+        valid=False, findings=(VALIDATION_ERROR,),
+        acls=(entities.AclCostView(acl="web", rules=(2,), flows=2),)
     ),
-    nouns.GenerationView(
+    entities.GenerationView(
         topology=NAME, generation=7, time=datetime(2026, 1, 31, 12, 0, 0, tzinfo=UTC), kind="policy",
         summary="ACL web changed (1 rule)", host="hv1", current=True,
     ),
-    nouns.NetworkView(
+    entities.NetworkView(
         topology=NAME, name="red-web", entity="networks/red-web", source="web.yaml:4", tenant="red", tag=1,
         subnets=("10.1.0.0/24",), gateway=("10.1.0.1",), mtu=1500, endpoints=2, routers=("red",),
         status=Status.IN_SYNC,
     ),
-    nouns.QosView(
+    entities.QosView(
         topology=NAME, name="gold", entity="qos/gold", source="web.yaml:15", profile=DOCUMENT.qos["gold"],
         interfaces=("web1:eth0",),
     ),
-    nouns.GroupView(
+    entities.GroupView(
         topology=NAME, name="clients", entity="groups/clients", source="web.yaml:17", tenant="red",
         members=("client:eth0",), acls=("web",),
     ),
-    nouns.RouterView(
+    entities.RouterView(
         topology=NAME, name="red", entity="routers/red", source="web.yaml:21", tenant="red",
         networks=("red-web",), gateways=("10.1.0.1",),
         routes=(RouterRoute(to="default", via="10.1.0.254"),), status=Status.IN_SYNC,
@@ -384,7 +384,7 @@ EXAMPLES: Final[dict[str, Any]] = {
         },
         "links": [{"ends": ["web2:eth0", "br-web"]}],
     },
-    "Draft": nouns.Draft(topology=TOPOLOGY, sources=SOURCES).model_dump(mode="json"),
+    "Draft": entities.Draft(topology=TOPOLOGY, sources=SOURCES).model_dump(mode="json"),
     **{
         cls.__name__: value.model_dump(mode="json", exclude_defaults=True)
         for cls, value in (

@@ -9,7 +9,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, error_line, print_json, warning_line
-from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -55,7 +55,7 @@ def verify(
                 "the command groups similar packets and traces a sample from each group."
             ),
         ),
-    ] = MOST_QUESTIONS,
+    ] = DEFAULT_TRACE_LIMIT,
     json: JsonOption = False,
 ) -> None:
     """Prove that the installed flows match the topology.

@@ -16,7 +16,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.model.views.verify import VerifyProgress, VerifyRequest, VerifyView
 
 PROGRESS_SCHEMA = {
@@ -73,7 +73,7 @@ async def verify(
     to: Destination = None,
     limit: Annotated[
         int, Query(ge=1, description="The maximum number of packets to verify individually.")
-    ] = MOST_QUESTIONS,
+    ] = DEFAULT_TRACE_LIMIT,
     # The name `format` shadows a builtin, but clients use it as the query parameter.
     format: Annotated[Literal["json", "ndjson"], Query()] = "json",
 ) -> StreamingResponse | VerifyView:

@@ -61,7 +61,7 @@ def check_profiles(subject: Subject) -> Iterator[Issue]:
 def _check_queue_rates(path: Path, profile: Qos) -> Iterator[Issue]:
     """Check that a queue can enforce the rates of a QoS profile.
 
-    A queue limits only the packets that leave the switch, and supports rates only up to MOST_RATE.
+    A queue limits only the packets that leave the switch, and supports rates only up to MAX_QUEUE_RATE.
     """
     inbound_rate = (
         _value_for_direction(profile.max_rate, inbound=True) if profile.mechanism == "queue" else None

@@ -25,7 +25,7 @@ _BITS = {"bit": 1, "kbit": 10**3, "mbit": 10**6, "gbit": 10**9, "tbit": 10**12}
 _BYTES = {"byte": 8, "kbyte": 8 * 10**3, "mbyte": 8 * 10**6, "gbyte": 8 * 10**9}
 _PACKETS = {"pps": 1, "kpps": 10**3, "mpps": 10**6}
 
-MOST = 0xFFFFFFFF
+MAX_METER_VALUE = 0xFFFFFFFF
 """The maximum rate and burst size of an OpenFlow meter, in kilobits or packets.
 
 Both fields of ofp_meter_band_drop have 32 bits.
@@ -109,16 +109,16 @@ def _text(value: Any) -> str:
 
 def _parse_rate(value: Any) -> str:
     bits = rate_bits(_text(value))
-    if bits % 1000 or bits > MOST * 1000:
+    if bits % 1000 or bits > MAX_METER_VALUE * 1000:
         raise ValueError(
             "a rate must be a whole number of kilobits per second, and at most 4294967295kbit; write a "
-            f"valid rate such as {min(MOST, max(1, bits // 1000))}kbit"
+            f"valid rate such as {min(MAX_METER_VALUE, max(1, bits // 1000))}kbit"
         )
     return "".join(_split_number_and_unit(_text(value), _BITS))
 
 
 def _parse_burst(value: Any) -> str:
-    if burst_bits(_text(value)) > MOST * 1000:
+    if burst_bits(_text(value)) > MAX_METER_VALUE * 1000:
         raise ValueError("a burst can be at most 4294967295kbit; write a smaller value")
     return "".join(_split_number_and_unit(_text(value), _BITS | _BYTES))
 
@@ -129,7 +129,7 @@ def _parse_packet_rate(value: Any) -> int:
     if match is None or isinstance(value, bool) or unit not in _PACKETS:
         raise ValueError("not a number of packets per second; write a value such as 100pps or 2kpps")
     number = int(match[1]) * _PACKETS[unit]
-    if not 0 < number <= MOST:
+    if not 0 < number <= MAX_METER_VALUE:
         raise ValueError(
             "a packet rate must be between 1 and 4294967295 packets per second; write a value such as "
             "100pps or 2kpps"

@@ -8,7 +8,7 @@ from typing import Literal
 FlowSource = Literal["observed", "desired", "diff"]
 FlowSort = Literal["table", "packets", "bytes", "rate", "age", "none"]
 
-MOST_QUESTIONS = 4000
+DEFAULT_TRACE_LIMIT = 4000
 """The default limit on the number of packets that `vswitchctl verify` traces.
 
 ovs-vswitchd needs a few seconds for this many traces.

@@ -263,14 +263,14 @@ class SwitchCommand(View):
         return self
 
 
-MOST_COMMANDS = 256
+MAX_SWITCH_COMMANDS = 256
 """The maximum number of commands per request. ovs-vswitchd needs a few milliseconds per command."""
 
 
 class SwitchCommands(RequestBody):
     """A batch of commands for the Open vSwitch of a host."""
 
-    commands: tuple[SwitchCommand, ...] = Field(max_length=MOST_COMMANDS)
+    commands: tuple[SwitchCommand, ...] = Field(max_length=MAX_SWITCH_COMMANDS)
 
 
 class SwitchAnswer(View):

@@ -7,7 +7,7 @@ from typing import Literal
 from pydantic import Field
 
 from vswitchctl.model.views.common import OnHost, View
-from vswitchctl.model.views.flow_query import MOST_QUESTIONS
+from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.model.views.plan import OutsideView
 from vswitchctl.model.views.trace import FaultView, Hop
 
@@ -369,4 +369,4 @@ class VerifyRequest(View):
     topology: str
     source: str | None = None
     to: str | None = None
-    limit: int = Field(MOST_QUESTIONS, ge=1)
+    limit: int = Field(DEFAULT_TRACE_LIMIT, ge=1)
