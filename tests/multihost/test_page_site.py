@@ -170,6 +170,14 @@ def test_a_changed_rule_is_a_loss_and_a_gain(page: Page, rule: str, gained: str,
     expect(page.locator(".declared")).to_contain_text(re.compile(field))
 
 
+def test_the_arrows_of_a_plan_keep_their_labels_when_the_rates_are_refreshed(page: Page) -> None:
+    labels = plan(page, SITE.replace("ports: 5432", "ports: 3306"))
+    for _ in range(2):  # The second request shows that the reply to the first request has been drawn.
+        page.wait_for_event("request", lambda request: "/top?" in request.url)
+    assert labels and all(labels)
+    assert page.evaluate(f"{GRAPH}.edges('.pair').map(edge => edge.data('label'))") == labels
+
+
 def test_the_plan_of_a_short_file_lists_a_name_without_a_vm(page: Page) -> None:
     text = SITE.replace("{hv1: {}, hv2: {}, hv3: {}}", "[hv1, hv2, hv3]")
     text = text.replace("gateway: 10.1.0.1}", "gateway: 10.1.0.1, libvirt: true}")

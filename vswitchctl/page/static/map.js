@@ -103,7 +103,7 @@ export class NetworkMap {
     this.folded ??= new Set(network.nodes.length > FOLD_ABOVE ? network.hosts.map((host) => host.name) : []);
     const wanted = new Map(this.elements(network).map((one) => [one.data.id, one]));
     this.cy.batch(() => {
-      this.cy.elements(":not(.pair)").forEach((drawn) => {
+      this.cy.elements().not(".pair").forEach((drawn) => {
         const one = wanted.get(drawn.id());
         if (drawn.removed()) return; // a link, with its node: it is drawn anew where it leads elsewhere now
         if (!one) return void drawn.remove();
@@ -289,7 +289,7 @@ export class NetworkMap {
 
   /** @param {Map<string, string>} rates link -> text */
   rates(rates) {
-    this.cy.batch(() => this.cy.edges(":not(.pair)").forEach((edge) => void edge.data("label", rates.get(edge.id()) ?? "")));
+    this.cy.batch(() => this.cy.edges().not(".pair").forEach((edge) => void edge.data("label", rates.get(edge.id()) ?? "")));
   }
 }
 
