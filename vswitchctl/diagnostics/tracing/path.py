@@ -97,11 +97,14 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
 class TraceCutOff(UserError):
     """A trace reached its limit of commands before all branches of the path had ended."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "cannot trace the packet to the end of its path: the packet is probably in a forwarding loop",
-            "check the bridges for flows that vswitchctl did not install",
-        )
+    def __init__(
+        self,
+        message: str = (
+            "cannot trace the packet to the end of its path: the packet is probably in a forwarding loop"
+        ),
+        remedy: str = "check the bridges for flows that vswitchctl did not install",
+    ) -> None:
+        super().__init__(message, remedy)
 
 
 class _PendingTrace(NamedTuple):
