@@ -23,7 +23,7 @@ def test_each_list_has_the_view_that_its_route_returns(api: Served) -> None:
 
 def test_each_list_that_show_reads_has_a_view() -> None:
     source = "".join(file.read_text() for file in (ROOT / "vswitchctl/cli/show").glob("*.py"))
-    assert set(re.findall(r'(?:\b_list|\.read)\(\s*"(/[^"]+)"', source)) == set(LIST_VIEWS)
+    assert set(re.findall(r'(?:\b_create_reader|\.read)\(\s*"(/[^"]+)"', source)) == set(LIST_VIEWS)
 
 
 @pytest.mark.parametrize("noun", COMMANDS)

@@ -89,7 +89,7 @@ def test_an_announcement_is_repeated_for_where_a_machine_has_migrated_meanwhile(
 ) -> None:
     monkeypatch.setattr(announce, "ANNOUNCE_INTERVAL", 0.0)
     monkeypatch.setattr(announce, "_ports", lambda *_: PORTS)
-    monkeypatch.setattr(announce, "copies_to", lambda ports, *_: ports)
+    monkeypatch.setattr(announce, "send_to_ports", lambda ports, *_: ports)
     intent, sent = {}, {}
     loop: Any = SimpleNamespace(
         snapshot=lambda: Snapshot(Pass(outcomes={"t": Outcome(intent["t"].generation, True, {}, {})})),
