@@ -12,6 +12,7 @@ import gc
 import sys
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 from vswitchctl.cli.main import GC_THRESHOLD
 
@@ -36,9 +37,11 @@ def run(settings: Settings, reads: Path) -> None:
                 return super().dump(bridge)
 
         devices = Devices()
-        vars(switch).update(OpenFlowDriver=Counting, OvsdbDriver=lambda *_, **__: OvsStandIn(devices))
-        vars(loop_setup).update(NetlinkDriver=lambda **_: NetlinkStandIn(devices))
-        vars(serving).update(say_ready=lambda: print("ready", flush=True))
+        patch.multiple(
+            switch, OpenFlowDriver=Counting, OvsdbDriver=lambda *_, **__: OvsStandIn(devices)
+        ).start()
+        patch.multiple(loop_setup, NetlinkDriver=lambda **_: NetlinkStandIn(devices)).start()
+        patch.multiple(serving, report_ready=lambda: print("ready", flush=True)).start()
         with closing(switch.Switch(settings)) as opened:
             gc.freeze()
             gc.enable()
