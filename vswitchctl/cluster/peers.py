@@ -51,7 +51,7 @@ KEEPALIVE_OPTIONS = (
 WATCHED = (*KEEPALIVE_OPTIONS, (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(DEAD_HOST_TIMEOUT * 1000)))
 """These socket options close a connection to a dead host (see tcp(7)).
 
-The connection is closed if data or a keepalive probe stays unacknowledged for DEAD_SECONDS.
+The connection is closed if data or a keepalive probe stays unacknowledged for DEAD_HOST_TIMEOUT.
 """
 
 MAX_SMALL_BODY_BYTES = 1 << 15
@@ -235,7 +235,7 @@ class Peers:
 class Transport(httpx.BaseTransport):
     """An HTTP transport with separate connection pools for small and large request bodies.
 
-    Only connections for small bodies are closed if data stays unacknowledged for DEAD_SECONDS.
+    Only connections for small bodies are closed if data stays unacknowledged for DEAD_HOST_TIMEOUT.
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:

@@ -13,7 +13,9 @@ from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
 MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.5, 30.0
-"""The delay between retries starts at FIRST seconds, and doubles up to LONGEST seconds."""
+"""The delay between retries starts at MIN_RETRY_INTERVAL seconds, and doubles up to MAX_RETRY_INTERVAL
+seconds.
+"""
 
 MAX_DOUBLINGS = 32
 """The exponent is limited, because a float overflows after 1,023 doublings."""

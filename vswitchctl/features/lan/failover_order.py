@@ -29,9 +29,9 @@ lib/cfm.c).
 class LanGateways(NamedTuple):
     """The failover orders of the gateways on physical LANs, and the uplinks that send heartbeats.
 
-    `orders` maps each network to at most MAX_ANSWERING uplinks, with the preferred uplink first. The gateway
-    never becomes active on any other uplink. `watched` maps each uplink to the network in which the uplink
-    sends and receives heartbeats.
+    `orders` maps each network to at most MAX_GATEWAY_HOSTS uplinks, with the preferred uplink first. The
+    gateway never becomes active on any other uplink. `watched` maps each uplink to the network in which the
+    uplink sends and receives heartbeats.
     """
 
     orders: Mapping[str, tuple[str, ...]]

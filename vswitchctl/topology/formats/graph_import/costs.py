@@ -61,7 +61,7 @@ def _parse_positive_number(value: Any) -> float:
 
 
 def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
-    """Scale the weights to integer costs from 1 to COST_MAX, roughly preserving their ratios."""
+    """Scale the weights to integer costs from 1 to MAX_LINK_COST, roughly preserving their ratios."""
     low, high = min(weights, default=1.0), max(weights, default=1.0)
     factor = 1.0
     if low == high:
