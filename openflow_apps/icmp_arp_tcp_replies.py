@@ -83,10 +83,10 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
 
 
 def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
-    """Return an empty TCP segment that the receiver of `frame` could have sent before `frame` arrived.
+    """Return an empty TCP ACK segment from the receiver of `frame` to its sender.
 
-    The acknowledgement number is the sequence number of `frame` minus `older`. Return None if `frame` opens
-    or resets a connection.
+    The segment does not acknowledge the data in `frame`: its acknowledgement number is the sequence number of
+    `frame` minus `older`. Return None if `frame` opens or resets a connection.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:

@@ -100,11 +100,10 @@ class Underlay:
     reads: tuple[str, ...] = ("owner", "ports", "underlay", "networks", "tunnel_guard")
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
-        """Yield the underlay flows of one bridge.
+        """Yield the flows that connect one bridge to the underlay network.
 
-        The tunnel packets, ARP requests and neighbour solicitations of Open vSwitch leave through the
-        underlay device. The host's own untagged frames pass between a trunk and the port that replaces the
-        trunk device for the host.
+        Tunnel packets, ARP and neighbour discovery pass between Open vSwitch and the underlay device. If the
+        host shares a trunk with the bridge, untagged frames pass between the trunk and the host's own port.
         """
         for switch_port in switch.ports:
             if switch_port.native is not None:

@@ -1,3 +1,3 @@
-"""vswitchctl builds a virtual network from a declared graph. docs/design/ describes the architecture."""
+"""vswitchctl builds virtual networks from topology files. docs/design/ describes the architecture."""
 
 __version__ = "0.5.0"

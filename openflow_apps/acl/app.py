@@ -46,22 +46,25 @@ def _cached_rule_flows(rule: AclRule, number: int) -> tuple[Entry, ...]:
 
 @lru_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
-    """Return the cache for the flows of the rule at one position of an ACL set.
+    """Return the cache that holds the compiled flows of one ACL rule.
 
-    If the rule changes, its new flows replace the cached flows.
+    The arguments only identify the rule. If the rule changes, its new flows replace the cached flows.
     """
     return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
 
 
 def _allow_all_flows(number: int, owner: Owner, covers_in: bool, covers_out: bool) -> Iterator[Flow]:
-    """Yield the flows that allow all traffic in each direction for which an ACL set has no rules."""
+    """Yield the flows that allow all inbound or outbound traffic if no ACL rule covers that direction."""
     for direction, covers in ((FROM, covers_out), (TO, covers_in)):
         if not covers:
             yield from direction.open(number, cookie(owner))
 
 
 def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
-    """Yield one group of flows for the directions without rules, and one group for each ACL rule."""
+    """Split the flows of a port's ACLs into groups that can be recompiled separately.
+
+    Each rule has its own group. One more group allows the traffic of any direction that has no rules.
+    """
     number = acl_set.number
     yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _allow_all_flows)
     for rule in acl_set.rules:

@@ -71,14 +71,13 @@ The acl_set tables use `TRACKED` for ports with ACLs, and `DEFAULT` for all othe
 
 REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
 REVOKED, REFUSED_WITH_REPLY, REFUSED, WITH_HELPER, ALLOWED = 100, 95, 90, 81, 80
-"""The flow priorities in tables commit_from and commit_to.
+"""The flow priorities in tables commit_from and commit_to, which enforce the ACL verdict.
 
-The flows with `REVOKED_WITH_REPLY`, `STATELESS_WITH_REPLY` or `REFUSED_WITH_REPLY` also notify the sender
-with a TCP reset or an ICMP error.
+A name that ends in `_WITH_REPLY` is for flows that send a TCP reset or an ICMP error to the sender.
 """
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
-"""The match field and the server port of the conntrack helpers for FTP and TFTP, by IP protocol.
+"""The server ports that need a conntrack helper: TCP port 21 for FTP, and UDP port 69 for TFTP.
 
 A helper reads the control connection, and classifies the negotiated data connection as related. See 'alg' in
 ovs-actions(7).
@@ -88,10 +87,10 @@ LATER_FRAGMENT = (2, 2)
 """The ip_frag value and mask that match every fragment except the first. See ovs-fields(7)."""
 
 ENDED_MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
-"""This bit of ct_mark is set after the ACLs have denied a packet in the connection's original direction."""
+"""The ct_mark bit that blocks a connection after an ACL has denied a packet from its initiator."""
 
 OPENER_MARK = Bits(f.CT_MARK, 1, 1, "ct_mark")
-"""This bit of ct_mark is set if the interface that owns the conntrack zone opened the connection.
+"""The ct_mark bit for outbound connections, which the local interface opened.
 
 After a live migration, ct_state does not show a packet's direction, so the flows use this bit instead. See
 `openflow_apps/conntrack/transferred_connections.py`.
@@ -106,7 +105,7 @@ def _match_flags(*flags: int) -> tuple[int, int]:
 class Direction:
     """The ACL tables and flow templates for either inbound or outbound packets.
 
-    `peer` maps an IP version to the field that holds the peer's address. The key 0 stands for MAC addresses.
+    `peer` holds the match fields for the remote address, under the keys 4 (IPv4), 6 (IPv6) and 0 (MAC).
     """
 
     def __init__(
@@ -122,8 +121,7 @@ class Direction:
             self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
         )
         untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
-        # Drop the copy of a flooded frame that is for the ingress port. Conntrack would mistake that copy for
-        # an inbound packet.
+        # Drop a flooded frame's copy for its own sender, because conntrack would treat it as inbound.
         drop_own_flood = (
             [Template(CT_TO, FLOOD_TO_SENDER, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})]
             if self.inbound
@@ -133,9 +131,9 @@ class Direction:
             False: (*tracked, select_acl_set, *drop_own_flood),
             True: (*tracked, select_acl_set, *drop_own_flood, untrackable),
         }
-        """The templates that send a port's packets through conntrack to the port's ACL rules.
+        """The flow templates that send a port's packets through conntrack to the port's ACL rules.
 
-        The key is true if the port has rules for this direction.
+        Use the key True for a port that has rules in this direction. Those templates also drop non-IP frames.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
@@ -156,10 +154,10 @@ class Direction:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
     def _untracked_icmp_templates(self) -> Iterator[Template]:
-        """Yield the templates that bypass conntrack for the ICMP types that conntrack treats as invalid.
+        """Yield the flow templates that let ICMP types bypass conntrack if it cannot track them.
 
-        The ACL rules still check these packets. The inbound templates reset the verdict registers, because a
-        flooded copy that bypasses conntrack inherits the registers of the previous copy.
+        The ACL rules still check these packets. The inbound flows first reset the ACL verdict. Otherwise,
+        each copy of a flooded packet would inherit the verdict for the previous copy.
         """
         reset_verdict = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
         for protocol, icmp_types in UNFOLLOWED.items():

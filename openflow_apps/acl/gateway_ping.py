@@ -1,9 +1,11 @@
-"""Check a gateway's ping replies against the ACLs of their receiver, without using conntrack.
+"""Apply an endpoint's ACLs to the ping replies that it receives from its gateway.
 
-The switch rewrites the echo request into the reply. No Linux kernel can change ICMP fields, so ovs-vswitchd
-rewrites the packet. It then executes each remaining action separately (dpif_execute_with_help in lib/dpif.c),
-so the result of a `ct` action would not reach the next table. The flows for the request therefore record in a
-register whether conntrack knows the connection.
+These replies cannot use conntrack. The switch builds a reply by rewriting the echo request. The Linux kernel
+cannot change ICMP fields, so ovs-vswitchd rewrites the packet and then executes each remaining action
+separately (dpif_execute_with_help in lib/dpif.c). The result of a `ct` action would not reach the next table.
+
+Instead, a register records whether conntrack has a connection for the echo request. The flows for the reply
+read that register.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from vswitchctl.pipeline.registers import ACL_SET, REMEMBERED, Bits
 from vswitchctl.pipeline.tables import ACL_TO, NEXT
 
 UNTRACKED = (0, 0x20)
-"""The ct_state match -trk, which selects packets that have not passed conntrack. See ovs-fields(7)."""
+"""The ct_state value and mask for packets that have not passed conntrack (-trk in ovs-fields(7))."""
 
 _COMMITTED_NOW, _COMMITTED_BEFORE = (
     Bits(REMEMBERED.field, REMEMBERED.offset + bit, 1, REMEMBERED.name) for bit in (0, 1)
@@ -36,7 +38,7 @@ _REPLIES: tuple[Match, ...] = tuple(
 )
 """The matches for a gateway's echo replies. Unlike the replies of endpoints, these replies are untracked."""
 
-# These flows have a lower priority than stateless ACL rules, and a higher priority than stateful rules.
+# The flows for ping replies have a priority below stateless ACL rules and above stateful ACL rules.
 _ECHO_REPLY_TEMPLATES = [
     template
     for reply in _REPLIES
@@ -48,7 +50,7 @@ _ECHO_REPLY_TEMPLATES = [
 
 
 def record_commit_action() -> Action:
-    """Return the action that records that this packet has committed a connection in the sender's zone."""
+    """Return the action that notes in a register that the packet's connection was just committed."""
     return load(_COMMITTED_NOW, 1)
 
 
@@ -66,6 +68,6 @@ def echo_reply_flows(mark: int) -> Iterator[Flow]:
 
 
 def allow_echo_replies(number: int, mark: int) -> Flow:
-    """Return the flow that allows all echo replies from gateways for an ACL set without inbound rules."""
+    """Return the flow that lets a gateway's ping replies reach ports whose ACLs have no inbound rules."""
     match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
     return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)

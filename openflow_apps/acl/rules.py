@@ -25,9 +25,11 @@ from vswitchctl.pipeline.tables import Table
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
 """The flow priorities in tables acl_from and acl_to.
 
-Stateless rules are checked first, then the connection state, and then stateful rules. The last priority is
-for directions without rules. A rule's priority is `STATELESS` or `STATEFUL` minus the rule's position in its
-ACL set. Each of the two ranges has room for 32 ACLs with 1000 positions each.
+Stateless rules are checked first, then the connection state, and then stateful rules. `OPEN` is for the flow
+that allows all traffic in a direction without rules.
+
+The priorities of the rules count down from `STATELESS` or `STATEFUL` in rule order. Each of the two ranges
+has room for 32 ACLs with 1000 rules each.
 """
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
@@ -51,9 +53,10 @@ VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
         *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
     )
 )
-"""The address, port and conjunction fields whose values differ between the flows of one rule.
+"""The match fields that become variables in the flow template of an ACL rule.
 
-No other part of a match depends on these values, so a template can treat them as variables.
+The flows of one rule differ in addresses, ports and conjunction IDs. The rest of a match never depends on
+these values, so the flows can share a template.
 """
 
 
@@ -69,9 +72,9 @@ _DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE,
 
 
 class RuleTables(NamedTuple):
-    """The table for the ACL rules of one direction, and the tables to which the rules send packets.
+    """The OpenFlow tables that inbound or outbound ACL rules use.
 
-    `peer` maps an IP version to the field that holds the peer's address. The key 0 stands for MAC addresses.
+    `peer` holds the match fields for the remote address, under the keys 4 (IPv4), 6 (IPv6) and 0 (MAC).
     """
 
     acl: Table
@@ -81,10 +84,10 @@ class RuleTables(NamedTuple):
 
 
 class _Terms(NamedTuple):
-    """The addresses or ports of a rule that share a field and a mask, and are encoded in one batch.
+    """A batch of an ACL rule's addresses or ports with the same mask, such as all its /24 prefixes.
 
-    `match` contains the field with the placeholder value 0. `field` is None if the rule accepts any address
-    or any port, which needs only one flow.
+    Each value becomes one flow, and replaces the placeholder 0 in `match`. If the rule accepts any address or
+    any port, `field` is None and one flow is enough.
     """
 
     match: Match
@@ -179,7 +182,7 @@ class _RuleFlowBuilder:
     def _flows(
         self, match: Match, terms: _Terms, actions: list[Action], goto: Table | None, **values: int
     ) -> Iterable[Entry]:
-        """Return a flow for each address or port in `terms`. `values` fills the variables of the actions."""
+        """Return a flow with the given actions for each address or port in `terms`."""
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, match_value in match.items():
             if (
@@ -205,7 +208,7 @@ def _cached_template(
     actions: tuple[Action, ...],
     goto: Table | None,
 ) -> Template:
-    """Return the template shared by rules that differ only in ACL set, priority, addresses and ports."""
+    """Return a cached flow template, so that ACL rules with the same structure can share it."""
     return Template(table, Var("priority"), dict(match), actions, goto)
 
 

@@ -54,7 +54,7 @@ def reject_inbound(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def _service_exemption_flows(owner: Owner) -> Iterator[Flow]:
-    """Yield the flows that exempt the traffic of a network's DHCP and DNS service from ACLs."""
+    """Yield the flows that let traffic to and from the built-in DHCP and DNS server bypass ACLs."""
     for table in (CT_FROM, CT_TO):
         yield flow(table, UNFILTERED + 1, {MESH: SERVICE}, goto=NEXT, cookie=cookie(owner))
 
@@ -100,7 +100,7 @@ class Conntrack:
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield the groups of flows that all ports share, and a group for each port with ACLs."""
+        """Yield the conntrack flows in groups, so that only changed ports are compiled again."""
         with_acls = [port for port in switch.ports if port.acl is not None]
         if switch.networks:
             coverages = {port.acl.coverage for port in with_acls if port.acl is not None}

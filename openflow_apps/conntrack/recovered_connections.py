@@ -48,16 +48,22 @@ from vswitchctl.pipeline.tables import (
 )
 
 DROP_SILENTLY, RULES_CHECKED, FORGOTTEN = 132, 131, 130
-"""The priorities of the recovery flows in the commit tables. They override the flows for denied packets."""
+"""The priorities of the flows that start to recover a lost TCP connection.
+
+In tables commit_from and commit_to, these flows override the flows that drop denied packets.
+"""
 
 RESET, CONFIRMED = 83, 82
-"""The priorities in the commit tables for a client's reset or acknowledgement during a recovery.
+"""The flow priorities for the RST or ACK with which a TCP client replies to a recovery probe.
 
-These flows override the flows for other allowed packets.
+In tables commit_from and commit_to, these flows override the normal flows for allowed packets.
 """
 
 LOST, ALREADY_TRACKED = 111, 110
-"""The priorities of the recovery flows in the acl_set tables. They override the flows of the ports."""
+"""The priorities of the flows that add a lost TCP connection to conntrack again.
+
+In tables acl_set_from and acl_set_to, these flows override the per-port flows.
+"""
 
 MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
 """The bits of ct_mark that the ACL and conntrack flows use."""
@@ -66,10 +72,11 @@ UNCONFIRMED_MARK = ENDED | ASKED
 """The ct_mark value of a lost connection that the client has not confirmed yet."""
 
 PROBE_SEQUENCE_OFFSET = 1 << 28
-"""The number of bytes by which a probe's sequence number lies behind the denied TCP segment.
+"""The offset that is subtracted from a TCP sequence number to make a probe look like an old segment.
 
-The offset is applied at most twice. It exceeds the TCP windows of real hosts, which are a few MiB (RFC 7323
-section 2.3 allows up to 1 GiB). It stays below half of the sequence space, beyond which old numbers look new.
+The offset must exceed the client's TCP window. Real windows are a few MiB, although RFC 7323 section 2.3
+allows up to 1 GiB. The offset is subtracted at most twice. The total stays below half of the sequence space,
+beyond which old numbers look new.
 """
 
 _FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
@@ -86,7 +93,7 @@ class Stage(NamedTuple):
     inbound: bool
 
     def templates(self) -> Iterator[Template]:
-        """Yield the recovery templates for the acl_set and commit tables of a bridge with ACL rules."""
+        """Yield the templates of the flows that recover TCP connections after conntrack has lost them."""
         yield from self._committing()
         yield Template(self.commit, DROP_SILENTLY, {ASKING: 1, DENIED: 1, f.CT_MARK: (0, TOLD)})
         yield Template(self.commit, RULES_CHECKED, {ASKING: 1}, tenant_punt(Opcode.ASKED, self.commit))
@@ -119,9 +126,9 @@ class Stage(NamedTuple):
             )
 
     def _committing(self) -> Iterator[Template]:
-        """Yield the templates that commit a lost connection when the daemon starts its recovery.
+        """Yield the flow templates that add a lost TCP connection to conntrack as unconfirmed.
 
-        The recovery stops if the connection was transferred or opened again in the meantime.
+        The recovery stops if conntrack has regained the connection in the meantime.
         """
         mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
         rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
@@ -151,8 +158,8 @@ def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
     opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
     if opening is None:
         return
-    # If an outbound rule denied the segment, the TCP client is the remote peer. If an inbound rule denied the
-    # segment, the TCP client is the local interface.
+    # If an outbound rule denied the server's segment, the TCP client is the remote peer.
+    # If an inbound rule denied the server's segment, the TCP client is the local interface.
     from_peer = packet.table == COMMIT_FROM.id
     port = packet.in_port if from_peer else packet.register(OUT_PORT)
     registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)} | {ASKING: 1}
@@ -166,9 +173,9 @@ def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send a probe to the TCP client if the ACL rules allow the client to open the connection.
+    """Send a probe that checks whether the client still has a TCP connection that conntrack lost.
 
-    If the rules deny both directions, send a reset to the server instead.
+    If the ACL rules allow neither side to open the connection, send a reset to the server instead.
     """
     segment = build_reverse_segment(packet.data)
     denied, to_peer = packet.register(DENIED), packet.table == COMMIT_TO.id

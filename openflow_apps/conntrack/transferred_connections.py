@@ -1,17 +1,16 @@
-"""Keep transferred TCP connections open after a live migration, until real packets renew them.
+"""Keep a VM's TCP connections open on the destination host of a live migration.
 
 The userspace conntrack of Open vSwitch can learn a connection only from packets
-(`drivers/conntrack/packets.py`), and the daemon does not know the real sequence numbers. The daemon therefore
-commits the connection in the reverse direction and marks it. These flows read a packet's direction from
-ct_mark, because ct_state is usually invalid.
+(`drivers/conntrack/packets.py`), and the daemon does not know the real sequence numbers. A connection is
+therefore transferred in three steps:
 
-The first packet from the connection's initiator looks like a reply, so the flag 'force' creates the
-connection again with the real sequence numbers. The ACL rules then check that packet. Until this renewal,
-replies are allowed.
-
-Conntrack keeps a connection for only 30 s if it has seen packets from only one side. The daemon therefore
-receives a copy of the renewing packet, and sends an empty segment from each side through conntrack. The
-connection then has the normal timeout.
+- The daemon commits a placeholder connection in the reverse direction. Its ct_state is usually invalid, so
+  the flows read a packet's direction from ct_mark. The server's packets are allowed.
+- The client's first packet renews the connection. The packet looks like a reply, so the ct flag 'force'
+  replaces the placeholder with an entry that has the real sequence numbers. The ACL rules then check the
+  packet.
+- The daemon receives a copy of that packet, and sends an empty segment from each side through conntrack. The
+  connection then has the normal timeout. With packets from only one side, it would expire after 30 s.
 """
 
 from __future__ import annotations
@@ -42,16 +41,16 @@ from vswitchctl.pipeline.tables import (
 )
 
 MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
-"""The bits of ct_mark that change when a transferred connection is committed again."""
+"""The ct_mark bits that are overwritten when a migrated VM's connection is recreated in conntrack."""
 
 ALLOW_TRANSFERRED, DROP_TRANSFERRED = 32995, 32994
-"""The priorities of transferred connections in the acl tables.
+"""The flow priorities in tables acl_from and acl_to for the connections of a migrated VM.
 
 They are below the stateless rules, and above the flows that match the connection state.
 """
 
 CONFIRM = 70
-"""The priority in the commit tables for allowed packets of a connection that was just renewed."""
+"""The priority of the flow that notifies the daemon when a migrated VM's connection is recreated."""
 
 NOT_RELATED = (0, 4)
 """The ct_state match -rel, which excludes ICMP errors.
@@ -61,7 +60,10 @@ An ICMP error has the ct_mark of the connection that it refers to, and would oth
 
 
 class Stage(NamedTuple):
-    """The ACL tables of one direction. `opener` is the ct_mark of connections opened in that direction."""
+    """The ACL tables for either inbound or outbound packets.
+
+    `opener` is the ct_mark value that identifies the connections opened in this direction.
+    """
 
     set: Table
     acl: Table
@@ -70,31 +72,31 @@ class Stage(NamedTuple):
     opener: int
 
     def renewing(self) -> Iterator[Template]:
-        """Yield the templates that handle transferred connections in the acl table.
+        """Yield the ACL flow templates for the connections that a VM kept during a live migration.
 
-        A packet from the initiator commits the connection again. Replies are allowed, and all other packets
-        are dropped.
+        A packet from the client recreates the conntrack entry. Replies are allowed, and all other packets are
+        dropped.
         """
         zone: Match = {ZONE: Var("zone"), f.CT_STATE: NOT_RELATED}
         mask = CARRIED | FROM_PORT
-        # A packet keeps its conntrack entry until ct_clear (set_cached_conn in lib/conntrack.c), and ct_clear
-        # takes effect only before another ct action. A clone of the packet therefore commits the connection,
-        # and the original packet then passes conntrack.
+        # A packet caches its conntrack entry until ct_clear (set_cached_conn in lib/conntrack.c).
+        # The ct_clear action takes effect only if a ct action follows it.
+        # A clone commits the connection, so that the original packet can look up the new conntrack entry.
         force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
             opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
             yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
         reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
-        # Clear the state of outbound replies. An invalid packet would otherwise stay invalid in the next
-        # conntrack zone, which belongs to a NAT router or to the receiver.
+        # Clear the conntrack state of outbound replies.
+        # Without ct_clear, an invalid packet stays invalid in the zone of a NAT router or of the receiver.
         yield Template(
             self.acl, ALLOW_TRANSFERRED, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next
         )
         yield Template(self.acl, DROP_TRANSFERRED, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
-        """Yield the template that sends the daemon a copy of the packet that renewed a connection."""
+        """Yield the flow template that copies a packet to the daemon if it recreated a conntrack entry."""
         match: Match = {ZONE: Var("zone"), f.CT_MARK: (RENEWED, RENEWED)}
         yield Template(self.commit, CONFIRM, match, tenant_punt(Opcode.RENEWED, self.commit), goto=self.next)
 
@@ -108,12 +110,12 @@ _CONFIRMING = [template for stage in STAGES for template in stage.confirming()]
 
 
 def renewing(port: PortAcl) -> Iterator[Flow]:
-    """Yield the flows in the acl tables for a port that has transferred connections."""
+    """Yield the ACL flows that keep a port's connections open after its VM has migrated to this host."""
     return (template(cookie(port.owner), zone=port.zone) for template in _RENEWING)
 
 
 def confirming(port: PortAcl) -> Iterator[Flow]:
-    """Yield the flows in the commit tables for a port that has transferred connections."""
+    """Yield the flows that notify the daemon when a migrated VM's connection is recreated in conntrack."""
     return (template(cookie(port.owner), zone=port.zone) for template in _CONFIRMING)
 
 

@@ -1,11 +1,11 @@
-"""The flows between endpoints and their DHCP and DNS service, which has a port on the same bridge.
+"""The flows between endpoints and the DHCP and DNS service (dnsmasq) on their bridge.
 
-The register `mesh` marks this traffic with the value SERVICE. Marked frames bypass ACLs and never leave
-through a link, so no other host receives a client's request. The service has the same MAC address on every
-bridge, and each bridge reaches that address through one port.
+The flows label this traffic by setting the register `mesh` to SERVICE. Labelled frames bypass ACLs and never
+leave the bridge, so no other host receives a client's request. The service can therefore use the same MAC
+address on every bridge.
 
-Because its frames bypass ACLs, the service may send only from its own addresses. A packet that the service's
-namespace forwarded would have another source address, so the switch drops the packet.
+Because its frames bypass ACLs, the service may send only from its own IP addresses. This check stops the
+service's network namespace from forwarding packets around the ACLs.
 """
 
 from __future__ import annotations
@@ -32,17 +32,24 @@ from vswitchctl.pipeline.tables import (
 )
 
 TO_SERVICE, FORWARD, DROP_OTHER = 123, 122, 121
-"""The priorities of the DHCP service's flows in table arp_nd.
+"""The priorities of the DHCP and DNS service's flows in table arp_nd.
 
-`TO_SERVICE` is for requests to the service. `FORWARD` is for ARP packets and packets to be routed that are
-sent to the service's MAC address. `DROP_OTHER` drops all other frames to that MAC address.
+- `TO_SERVICE` is for requests to the service.
+- `FORWARD` is for ARP and transit traffic to the service's MAC address.
+- `DROP_OTHER` is for all remaining frames to that MAC address, which are dropped.
 """
 
 NOT_FORWARDED = 110
-"""The priority in table output that keeps a service's frames off links. It overrides the output flows."""
+"""The priority of the flows that stop the DHCP and DNS service's traffic from leaving the bridge.
+
+These flows override the normal flows of table output.
+"""
 
 UNREACHABLE, OWN_SOURCE, OTHER_SOURCE = 101, 100, 95
-"""The priorities of the service's flows in table source_address, above the shared port security flows."""
+"""The priorities of the flows that filter the packets from the DHCP and DNS service.
+
+In table source_address, these flows override the default flows of port security.
+"""
 
 DNS_PORT = 53
 """The UDP and TCP port of DNS servers (RFC 1035 section 4.2)."""
@@ -66,19 +73,18 @@ _FROM_OWN_ADDRESS = {
     version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=NEXT)
     for version, ip, field in ((4, _V4, f.IPV4_SRC), (6, _V6, f.IPV6_SRC))
 }
-# Duplicate address detection sends from ::, and Linux never forwards a packet from that address.
+# Allow the source address ::, which duplicate address detection needs and Linux never forwards.
 _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ARP}, goto=NEXT),
     Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ICMPV6, f.IPV6_SRC: 0}, goto=NEXT),
     Template(SOURCE_ADDRESS, OTHER_SOURCE, _FROM_PORT),
-    # While dnsmasq restarts, "destination unreachable" (RFC 792, RFC 4443) would make a client's lookup fail.
-    # Without that error, the client repeats its query.
+    # Drop ICMP "destination unreachable" errors (RFC 792, RFC 4443) from the DNS service.
+    # While dnsmasq restarts, an ICMP error would make a client fail its lookup instead of retrying.
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_V4, f.IP_PROTO: f.PROTO_ICMP, f.ICMP_TYPE: 3}),
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_ICMPV6, f.ICMPV6_TYPE: 1}),
 )
-# The service receives every DHCP request, whatever its destination address is. A DHCPv4 request becomes a
-# broadcast, because Linux drops a unicast that is for a former address of the service or that comes from
-# 0.0.0.0.
+# The DHCP service receives every DHCP request, regardless of the destination address.
+# Linux drops unicasts from 0.0.0.0 or to an old server address, so DHCPv4 requests become broadcasts.
 _CLIENTS = {
     4: [
         _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
@@ -88,8 +94,7 @@ _CLIENTS = {
         _to_service_template({**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_RS}),
     ],
 }
-# DNS queries to the gateway's address go to the DNS service. The gateway handles all other traffic to that
-# address.
+# Redirect DNS queries for the gateway's IP address to the DNS service.
 _DNS_TO_GATEWAY = {
     version: [
         _to_service_template({**ip, field: Var("address"), **protocol, port: DNS_PORT})
@@ -107,8 +112,8 @@ _TO_OWN_ADDRESS = {
     ],
     6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
-# The service's router advertisements name its link-local address as the router. Clients therefore send
-# packets for other networks to the service's MAC address, and this flow redirects the packets to the gateway.
+# The DHCP service sends the router advertisements, so clients use its MAC address as their next hop.
+# Redirect transit traffic from the DHCP service's MAC address to the gateway.
 _ROUTED = Template(
     ARP_ND,
     FORWARD,
@@ -116,9 +121,9 @@ _ROUTED = Template(
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
-# The service sends neighbour solicitations from the gateway's IP address. A client may therefore reply to the
-# MAC address of either the service or the gateway. The gateway never resolves link-local addresses, so a
-# reply about such an address is always for the service.
+# The DHCP service sends neighbour solicitations from the gateway's IP address.
+# A client may send its neighbour advertisement to the MAC address of the DHCP service or of the gateway.
+# The gateway never resolves link-local addresses, so advertisements for them go to the DHCP service.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""
@@ -134,7 +139,7 @@ _DROP_AT_LINK = Template(OUTPUT, NOT_FORWARDED, {MESH: SERVICE, OUT_PORT: Var("p
 
 
 def service_sources(service: SwitchService) -> Iterator[Flow]:
-    """Yield the flows in table source_address that let the service send only from its own addresses."""
+    """Yield the flows that let the DHCP and DNS service send only from its own IP addresses."""
     mark = cookie(service.owner)
     sources = {(served.version, served.address) for served in service.addresses} | {(6, service.link_local)}
     for version, address in sorted(sources):
@@ -173,7 +178,7 @@ def _link_local_flows(service: SwitchService, mark: int) -> Iterator[Flow]:
 
 
 def _drop_at_link(owner: Owner, port: int) -> Iterator[Flow]:
-    """Yield the flow in table output that prevents the frames of a service from leaving through a port."""
+    """Yield the flow that stops the DHCP and DNS service's traffic from leaving through `port`."""
     yield _DROP_AT_LINK(cookie(owner), port=port)
 
 
@@ -197,7 +202,7 @@ class Dhcp:
         return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
-        """Yield the groups of flows for each DHCP service, and for each port that leaves the bridge."""
+        """Yield the DHCP flows in groups, so that only changed services and ports are compiled again."""
         if not switch.services:
             return
         securities = (port.security for port in switch.ports if port.security is not None)

@@ -27,8 +27,7 @@ They are below the flows that allow valid sources, and above the flows that drop
 
 _BROADCAST = 0xFFFFFFFFFFFF
 
-# Rewrite the source of a renewal to 0.0.0.0. This is safe, because every endpoint may already send DHCP
-# requests from that address.
+# Rewrite the source of a DHCP renewal to 0.0.0.0, which port security allows for every DHCP client.
 _RENEWAL = Template(
     SOURCE_ADDRESS,
     RENEWAL,
@@ -45,7 +44,10 @@ _RENEWAL = Template(
 
 
 def _arp_reply(match: Match) -> Template:
-    """Return a flow that turns a refused ARP request into a reply, which only the sender receives."""
+    """Return a flow template that replies to an ARP request that port security would otherwise drop.
+
+    Only the sender of the request receives the reply.
+    """
     return Template(
         PORT_SECURITY,
         ARP_FOR_SERVER,
@@ -65,10 +67,10 @@ def _arp_reply(match: Match) -> Template:
     )
 
 
-# A client cannot send a unicast renewal unless it resolves the server's address.
+# Reply to ARP requests for the DHCP server, because a client needs its MAC address to renew a lease.
 _RESOLVE_SERVER = _arp_reply({f.ETH_DST: _BROADCAST, f.ARP_TPA: Var("address")})
-# If the subnet has changed, the server's former address is unknown here. However, a client checks its cached
-# entry with a request to the server's MAC address (RFC 1122 section 2.3.2.1), which has not changed.
+# After a subnet change, a client sends ARP requests for a server address that the switch no longer knows.
+# Clients refresh ARP entries by unicast (RFC 1122 section 2.3.2.1), so match the server's unchanged MAC.
 _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})
 
 
@@ -85,6 +87,6 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
     yield _RENEWAL(mark, network=service.tag)
     for address, mac in server_macs.items():
         yield _RESOLVE_SERVER(mark, **shared, mac=mac, address=address)
-    # A client may have learned the service's MAC for a gateway address from the service's own ARP requests.
+    # The DHCP service sends ARP requests from the gateway's IP, so clients may have cached either MAC.
     for mac in sorted({service.mac, *server_macs.values()}):
         yield _CONFIRM_SERVER(mark, **shared, mac=mac)

@@ -27,7 +27,10 @@ class Lan:
         return (flow for part in self.parts(switch) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part]:
-        """Yield one group of flows for all gateways, and one for each uplink that replies to VLAN probes."""
+        """Yield the LAN flows in groups that can be recompiled separately.
+
+        All gateways share one group. Each uplink that replies to VLAN probes has its own group.
+        """
         ports = [port for port in switch.ports for membership in port.memberships if membership.gateway]
         if ports:
             inputs = tuple(dict.fromkeys(ports)), switch.lan_gateways, switch.lan_watches

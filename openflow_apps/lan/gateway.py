@@ -1,15 +1,14 @@
 """The flows that connect a distributed gateway to a physical LAN.
 
-Inside the pipeline, a gateway has the same MAC address on all hosts. A physical switch must not see one MAC
+Inside Open vSwitch, a gateway has the same MAC address on all hosts. A physical switch must not see one MAC
 address from two hosts, so each host uses its own gateway MAC address on the LAN. Tables lan_from and lan_to
 translate between the two addresses.
 
 Every host accepts frames for its own MAC address, so traffic continues during a failover. Only the active
 gateway host announces the gateway's IP address and replies to broadcast requests for it.
 
-No host uses the gateway's IP address as the source of ARP requests or neighbour solicitations. Otherwise, the
-neighbours would send their traffic to the requesting host. So would the endpoints on other hosts, which
-should use their local gateway.
+No host sends ARP requests or neighbour solicitations from the gateway's IP address. The requests would
+attract traffic from LAN devices, and from remote endpoints that should use their local gateway.
 
 The heartbeats between the hosts are continuity check messages (CCMs) of IEEE 802.1ag. Open vSwitch sends and
 receives the CCMs on a patch port (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
@@ -79,8 +78,8 @@ _TO_LOCAL_GATEWAY = {
     )
     for after in (CT_FROM, QOS_FROM)
 }
-# A physical switch floods frames for the gateway's shared MAC address after that address has aged out. Only
-# one host may route such a frame, so the standby hosts drop it.
+# A physical switch floods frames for the gateway's shared MAC address after that address has aged out.
+# Standby hosts drop frames for the shared MAC address, so that only the active host routes them.
 _DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN, f.ETH_DST: Var("gateway")})
 _DROP_REQUEST = {
     4: Template(
@@ -100,8 +99,8 @@ _DROP_REQUEST = {
         {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
     ),
 }
-# Drop other hosts' IPv6 announcements of the gateway, because local endpoints use the local gateway. An IPv4
-# announcement is an ARP request for the gateway's address, so it needs no separate flow.
+# Drop other hosts' neighbour advertisements for the gateway, so that endpoints keep their local gateway.
+# Gratuitous ARP needs no separate flow, because it is handled like any ARP request for the gateway.
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
     ARP_OR_ND,
@@ -126,10 +125,10 @@ def _output_actions(tagged: bool, /) -> list[Action]:
 
 
 def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
-    """Return the templates that send a gateway's frame with this host's source MAC address.
+    """Return the flow templates that send a gateway's frame to the LAN from this host's MAC address.
 
-    The key is true for tagged output. The flows change a clone, because a flood may still need the original
-    frame.
+    The template under the key True adds a VLAN tag. The flows modify a copy of the frame, because the
+    original may still be flooded to more ports.
     """
     return {
         tagged: Template(
@@ -159,8 +158,9 @@ _FRAMES = _output_templates(FROM_GATEWAY, {})
 _ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
-# Requests must not come from the gateway's IP address. An ARP request becomes an ARP probe (RFC 5227 section
-# 1.1), to which all systems reply. A neighbour solicitation gets a link-local source address.
+# ARP requests and neighbour solicitations on the LAN must not come from the gateway's IP address.
+# An ARP request becomes an ARP probe (RFC 5227 section 1.1), which all operating systems reply to.
+# A neighbour solicitation gets a link-local source address.
 _PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))
@@ -214,9 +214,9 @@ def gateway_flows(gateway: LanGateway, after: Table) -> Iterator[Flow]:
 def lan_flows(
     ports: Sequence[SwitchPort], gateways: Sequence[LanGateway], watches: Collection[LanWatch]
 ) -> Iterator[Flow]:
-    """Yield the flows of tables lan_from and lan_to.
+    """Yield the flows that connect a bridge's gateways to physical LANs.
 
-    `ports` contains the uplinks to LANs that have a gateway, and the ports that send heartbeats.
+    `ports` contains the gateways' uplinks and the patch ports that send failover heartbeats.
     """
     next_tables = {port.ofport: _next_table(port) for port in ports}
     heartbeat_ports = {watch.ofport for watch in watches}

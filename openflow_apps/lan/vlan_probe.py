@@ -1,10 +1,10 @@
-"""VLAN probes, with which a host checks that a physical LAN carries a VLAN to another host.
+"""VLAN probes, with which a host checks that a physical LAN carries a VLAN to a remote host.
 
-A daemon sends a request from the prober address of its uplink to the responder address of another uplink. A
-flow of the other host returns the frame through the same port, so the other daemon is not involved. Each
-address belongs to one uplink, so no address moves between the ports of a physical switch.
+Each uplink has two unique MAC addresses: one sends probes, and one replies to them. A physical switch
+therefore never sees these addresses move between its ports. A flow on the remote host reflects the probe, so
+the remote daemon is not involved.
 
-Probes never enter a network's pipeline, and no frame of a network can leave an uplink as a probe.
+Probes never enter a virtual network, and endpoints cannot send forged probes through an uplink.
 """
 
 from __future__ import annotations
@@ -32,18 +32,25 @@ The remaining 32 bits of each address identify the uplink.
 _PREFIX, _BOTH_PREFIXES = 0xFFFF << 32, 0xFFFE << 32
 
 OWN, STRAY, FORGED = 130, 120, 210
-"""The priorities of probes for this uplink, of probes for other uplinks, and of probes from a network."""
+"""The priorities of the flows that handle VLAN probes.
+
+- `OWN` is for probes addressed to this uplink.
+- `STRAY` is for probes addressed to a different uplink, which are dropped.
+- `FORGED` is for probes sent by endpoints, which are dropped.
+"""
 
 TOKEN_SIZE: Final = 8
 
 _PAYLOAD: Final = b"\0\0\1\0\0\0vswitchctl: VLAN probe"
-"""A reply message of the Configuration Testing Protocol, which no other station answers or forwards."""
+"""The payload of a VLAN probe.
+
+It is a reply message of the Configuration Testing Protocol, so LAN devices do not respond to it.
+"""
 
 _ARRIVING: Match = {IN_PORT: Var("port"), ETH_TYPE: LOOPBACK}
 _ANY_PROBE: Match = {ETH_TYPE: LOOPBACK, ETH_DST: (PROBER, _BOTH_PREFIXES)}
 
-# Reply only to MAC addresses with the prefix `PROBER`. Otherwise, a forged request could make two uplinks
-# reply to each other forever.
+# Check the source MAC prefix, so that a forged probe cannot make two uplinks reply to each other forever.
 _REQUEST = Template(
     CLASSIFY,
     OWN,
@@ -73,10 +80,10 @@ def request(port: int, vid: int | None, station: int, peer_station: int, token: 
 
 
 def local_probe(token: bytes) -> PacketOut:
-    """Return a probe that the host's own switch returns at once. It shows that packet-ins get through."""
+    """Return a probe that the local switch sends straight back, to test that packet-ins reach the daemon."""
     return PacketOut(request(0, None, 0, 0, token).data, encoded(punt(Opcode.VLAN_PROBE)))
 
 
 def token_of(frame: bytes) -> bytes:
-    """Return the token of a reply. The frame is untrusted, and the result may be any bytes."""
+    """Extract the token that matches a probe reply to its request. A forged frame can yield any bytes."""
     return frame.partition(_PAYLOAD)[2][:TOKEN_SIZE]

@@ -72,30 +72,33 @@ from vswitchctl.pipeline.tables import (
 UNTRANSLATED, REPLIES, TO_OUTER, SINGLE, ANY, DEFAULT = 110, 110, 100, 100, 50, 0
 """The flow priorities in the NAT tables.
 
-In this order, they are for untranslated packets, replies from the targets of port forwards, packets to a NAT
-address, rules for a single address or port, a router's other packets, and the default flow.
+- `UNTRANSLATED` is for packets that conntrack did not translate.
+- `REPLIES` is for replies from the servers behind port forwards.
+- `TO_OUTER` is for packets to a router's outside address.
+- `SINGLE` is for NAT rules that match one address or port.
+- `ANY` is for a router's remaining packets.
 """
 
 INSIDE_SOURCE = 110
-"""The priority in table nat_in that drops outside packets with an inside source address before any NAT."""
+"""The priority of the flow in table nat_in that drops inbound packets with a spoofed inside source."""
 
 NOT_ROUTED = 110
-"""The priority in table l2_lookup that drops packets for a NAT next hop if they arrive from outside."""
+"""The priority of the flow in table l2_lookup that stops outside packets from entering source NAT."""
 
 WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
 OUTER, SHARED_WITH_GATEWAY = 132, 395
-"""The priorities in table route for packets to a router's outside address.
+"""The flow priorities in table route for packets to a NAT router's outside address.
 
-`OUTER` is below the table's validity checks. `SHARED_WITH_GATEWAY` applies if the address also belongs to the
-gateway, and overrides the flow that drops packets to the gateway.
+`OUTER` is the normal priority, below the flows that drop invalid packets. `SHARED_WITH_GATEWAY` is used if
+NAT and the gateway have the same IP address. It overrides the flow that drops packets to the gateway.
 """
 
 NO_TRANSLATION = (0, 0xC0)
-"""The ct_state match -snat-dnat, which selects untranslated packets. See ovs-fields(7).
+"""The ct_state value and mask for packets that NAT has not translated (-snat-dnat in ovs-fields(7)).
 
-The match checks both flags, because the datapaths set different flags for a reply.
+Both flags are checked, because the kernel and userspace datapaths set different flags for a reply.
 """
 
 _ONE_ADDRESS = 0xFFFFFFFF
@@ -111,17 +114,17 @@ def _lookup_template(sender: Match, /) -> Template:
 
 _LOOKUP = _lookup_template({f.ETH_SRC: Var("gateway")})
 _LOOKUP_FROM_LAN = _lookup_template({})
-# Drop packets from outside that would enter source NAT. Conntrack would treat their source as an inside
-# endpoint, and would deliver the replies to that endpoint.
+# Drop packets from the outside network before they can enter source NAT.
+# Conntrack would mistake an outside sender for an inside endpoint, and deliver the replies inside.
 _FROM_OUTSIDE = Template(
     L2_LOOKUP, NOT_ROUTED, {f.IN_PORT: Var("port"), NETWORK: Var("network"), f.ETH_DST: Var("mac")}
 )
 _OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
-# Count the new connections for which source NAT has no free port. The match (+new-snat-dnat) requires +new,
-# because invalid packets are also untranslated. Only the userspace datapath passes such connections to this
-# flow (conn_not_found in lib/conntrack.c of Open vSwitch). The kernel datapath drops them earlier
-# (ovs_ct_commit in net/openvswitch/conntrack.c of Linux).
+# Count the new connections for which source NAT has no free port.
+# The ct_state match (+new-snat-dnat) includes +new to exclude invalid packets, which are untranslated too.
+# Only the userspace datapath can count port exhaustion (conn_not_found in Open vSwitch's lib/conntrack.c).
+# The kernel drops a packet at once if no port is free (ovs_ct_commit in net/openvswitch/conntrack.c).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, because a packet from another host must leave through the uplink on which it arrived.
@@ -142,10 +145,10 @@ _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 
 
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
-    """Yield the flows in table l2_lookup that send routed packets for a next hop to source NAT.
+    """Yield the flows in table l2_lookup that divert packets for an outside next hop to source NAT.
 
-    The flows normally accept only the gateway's source MAC address. If several hosts share the LAN, the flows
-    accept any source, because other hosts send routed packets from their own MAC addresses.
+    A packet must normally come from the gateway's MAC address. If several hosts share the outside LAN, any
+    source is accepted, because each host sends routed packets from its own MAC address.
     """
     mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
@@ -163,9 +166,10 @@ def _available_helpers(router: SwitchNat) -> tuple[Helper, ...]:
 def _address_templates(
     direction: Direction, priority: int, mask: int, helpers: tuple[Helper, ...]
 ) -> tuple[Template, ...]:
-    """Return the flow templates for a NAT rule that replaces an address.
+    """Return the flow templates for a NAT rule that replaces an IP address.
 
-    The flows match the template variable `before` under `mask`, and translate to the variable `after`.
+    The template variable `before` is the original address, and `after` is the translated address. Only the
+    bits in `mask` of the original address have to match.
     """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
     addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
@@ -180,7 +184,7 @@ def _address_templates(
 def _fill_templates(
     templates: Iterable[Template], mark: int, router: SwitchNat, **values: int
 ) -> Iterator[Flow]:
-    """Yield a flow of each template, and pass each template only the values that it needs."""
+    """Yield one flow for each template, filled with the router's ID, its conntrack zone and `values`."""
     values |= {"router": router.router, "zone": router.zone}
     for template in templates:
         yield template(mark, **{name: values[name] for name in template.vars})
@@ -211,14 +215,14 @@ def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     if router.answers:
         yield from _forward_reply_flows(router)
     if not router.answers:
-        # The cookie names no NAT rule, because the active gateway host counts these packets.
+        # A standby host does not count packets for a NAT rule, because the active gateway host does.
         yield _OUT_TO_ACTIVE_HOST(cookie(router.owner), router=number)
     elif router.pool is None:
         yield _OUT_KNOWN(mark, router=number, zone=zone)
     else:
         yield from _source_nat(router, router.pool)
         yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=number)
-    # The remaining flows belong to no NAT rule, so that translated packets are not counted twice.
+    # Use a cookie without a NAT rule number from here on, so that no packet is counted twice for a rule.
     mark = cookie(router.owner)
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
@@ -245,14 +249,14 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
             SHARED_WITH_GATEWAY if shared else OUTER,
             _translating_host_mac(router, address, length),
         )
-        # Another host translates this address, but the sender still uses this host's MAC address.
+        # If a different host performs NAT for the destination address, relay the packet to that host.
         if mac and router.hops:
             to_uplink = load(OUT_PORT, router.hops[0].ofport), _CLEAR_IN_PORT
             onward = [set_field(f.ETH_SRC, router.gateway), set_field(f.ETH_DST, mac), *to_uplink]
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
-    # A hairpin packet has an outer source address here, because nat_out has already translated it.
+    # Drop spoofed inside sources. Hairpin packets pass, because their source is already translated.
     for address, length in router.inside:
         match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
@@ -262,7 +266,7 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
         yield from _fill_templates(
             floating, rule, router, before=floating_ip.address, after=floating_ip.inner
         )
-    # Drop packets for a floating IP that has no VM, so that known connections cannot reach its former VM.
+    # Drop packets for an unassigned floating IP, so that old connections cannot reach its former VM.
     for address, number in router.unassigned:
         match = {ROUTER: router.router, **IPV4, f.IPV4_DST: address}
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
@@ -273,11 +277,11 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
-    """Yield the flows that translate replies from port forward targets after conntrack lost a connection.
+    """Yield the flows that keep a port-forwarded TCP connection working after conntrack has lost it.
 
-    Conntrack picks up the TCP connection in mid-stream, as if the target had opened it. The flows restore the
-    outside address and port, because the client accepts no other source. If several port forwards have the
-    same target port, the first port forward applies.
+    Conntrack treats the inside server's next segment as a new outbound connection. The flows translate its
+    source to the address and port that the client connected to. If several port forwards lead to the same
+    server port, the first port forward applies.
     """
     seen = set[tuple[int, int, int, int]]()
     for forward in router.forwards:
@@ -303,7 +307,10 @@ def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _translating_host_mac(router: SwitchNat, address: int, length: int = 32) -> int:
-    """Return the LAN MAC address of the host that translates an outside prefix, or 0 for this host."""
+    """Return the MAC address of the host that performs NAT for an outside prefix.
+
+    Return 0 if the local host performs the NAT.
+    """
     host_macs = (
         floating_ip.elsewhere
         for floating_ip in router.floating
@@ -332,8 +339,8 @@ def _port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow
         templates = [
             Template(NAT_IN, SINGLE, {**match, destination: ports}, actions) for ports in forward.ports
         ]
-        # The userspace datapath recognises a control connection by its standard port, on both sides of the
-        # NAT (get_alg_ctl_type in lib/conntrack.c of Open vSwitch).
+        # The FTP and TFTP helpers need the standard port on both sides of the NAT.
+        # The userspace datapath detects FTP and TFTP by port (get_alg_ctl_type in lib/conntrack.c).
         usable = [helper for helper in helpers if port in (0, helper.port)]
         templates += helper_templates(INBOUND, SINGLE, match, translation, usable)
         yield from _fill_templates(templates, mark, router)
@@ -361,7 +368,7 @@ def _outer_address_flows(router: SwitchNat, next_hops: Sequence[NextHop]) -> Ite
 
 @dataclass(frozen=True)
 class Nat:
-    """The NAT app. It also adds the flows that lead from the routing and switching tables to its tables."""
+    """The app that compiles the flows for source NAT, floating IPs and port forwards."""
 
     name: str = "nat"
     tables: tuple[Table, ...] = (
@@ -390,7 +397,7 @@ class Nat:
             yield from _outbound_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
-        # Standby hosts send packets to a MAC address that only the active host has in the outer network.
+        # On the active gateway host, route the packets that standby hosts relay to it for NAT.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
         for router in active_routers.values():
             yield SEND_TO_ROUTER[4](

@@ -12,7 +12,7 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import Table
 
 CLIENT_BITS = 4
-"""The minimum number of bits of a client's source port that select the target of a port forward.
+"""The minimum number of source port bits used to balance clients across a port forward's servers.
 
 The lowest bit is not used, because Linux prefers even ports for outbound connections (__inet_hash_connect in
 net/ipv4/inet_hashtables.c).
@@ -27,18 +27,19 @@ PORT_FIELDS = {
 
 
 def translate(translation: Action, after: Table, *, commit: bool = True) -> list[Action]:
-    """Return the actions that translate a packet in the zone of the template variable `zone`.
+    """Return the actions that apply NAT to a packet and continue in the table `after`.
 
-    The actions first clear the state of an interface's zone, because an invalid packet would stay invalid.
+    The template variable `zone` is the router's conntrack zone. The actions first clear the conntrack state
+    left by the ACL check, because an invalid packet would otherwise stay invalid.
     """
     return [ct_clear(), load(ZONE, Var("zone")), ct(ZONE, table=after, commit=commit, translate=translation)]
 
 
 def client_shares(forward: ForwardNat, source_port: f.Field) -> Iterator[tuple[Match, Action, int]]:
-    """Divide the clients among the targets of a port forward.
+    """Balance clients across the servers of a port forward by their source port.
 
-    Yield the match on the client's port, the translation, and the target's port. The target's port is 0 if
-    the port forward does not change the port.
+    For each group of clients, yield the source port match, the DNAT action and the server's port. The
+    server's port is 0 if the port forward does not change the port.
     """
     count = len(forward.targets)
     shares = 1 << max(CLIENT_BITS, (count - 1).bit_length()) if count > 1 else 1

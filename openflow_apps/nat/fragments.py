@@ -27,7 +27,10 @@ from vswitchctl.pipeline.registers import ROUTER, ZONE, Bits
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_IN_DONE
 
 REASSEMBLE = 90
-"""The priority of fragment reassembly in table nat_in, below floating IPs and above known connections."""
+"""The priority of the flows in table nat_in that reassemble fragments.
+
+They rank below the flows for floating IPs, and above the flow for existing connections.
+"""
 
 HOLD, OTHER_PASS, FORWARD, KNOWN = 120, 110, 100, 50
 """The flow priorities in table nat_fragments."""
@@ -62,8 +65,8 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
-    # For a reply or a related packet, conntrack reports the ports of the original connection. These ports
-    # must not select a port forward, so the flows match the ct_state +trk-inv-rpl-rel.
+    # For a reply or a related packet, conntrack reports the ports of the original connection.
+    # Match the ct_state +trk-inv-rpl-rel, so that replies and related packets never hit a port forward.
     original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)

@@ -1,11 +1,11 @@
-"""Attach the conntrack helpers (ALGs) for FTP and TFTP to NAT connections, and translate related packets.
+"""Make FTP and TFTP work through NAT with conntrack helpers (ALGs).
 
 A helper reads a control connection, and expects a data connection between the same two endpoints.
 
-Only the packet that creates a connection names the helper. Linux would otherwise add the helper to a
-connection that is already confirmed (__ovs_ct_lookup in net/openvswitch/conntrack.c), for example if an
-outside client uses source port 21. A packet to a control port is therefore looked up first, and is committed
-only if the lookup leaves it untranslated.
+A helper must be attached only to new connections. Linux does not enforce this rule (__ovs_ct_lookup in
+net/openvswitch/conntrack.c). For example, it would attach the FTP helper to the existing connection of an
+outside client with source port 21. The flows therefore first look up each packet to a control port in
+conntrack. They attach the helper only if the packet has no translation yet.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from vswitchctl.pipeline.registers import NAT_IN_REPEATED, NAT_OUT_REPEATED, ZON
 from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE, Table
 
 RELATED, OPENING_OFFSET = 190, 80
-"""The priorities of the helper flows in tables nat_in_done and nat_out_done.
+"""The priorities of the FTP and TFTP flows in tables nat_in_done and nat_out_done.
 
-The helper flows override the flows that drop untranslated packets. `OPENING_OFFSET` is added to the priority
-of a NAT rule.
+`RELATED` is for data connections and ICMP errors. A new control connection uses its NAT rule's priority plus
+`OPENING_OFFSET`. Both override the flows that drop untranslated packets.
 """
 
 NEW_UNTRANSLATED, RELATED_UNTRANSLATED = (0x01, 0xD1), (0x04, 0xD4)
@@ -40,7 +40,11 @@ _HAS_HELPER = Bits(f.CT_MARK, HELPER_MARK_BIT, 1, "ct_mark")
 
 
 class Direction(NamedTuple):
-    """The tables before and after a translation. The bit `repeated` prevents a loop if a commit fails."""
+    """The two OpenFlow tables that a packet passes before and after inbound or outbound NAT.
+
+    `repeated` is a register bit that records a second pass through conntrack. It prevents an endless loop if
+    the connection cannot be committed.
+    """
 
     table: Table
     done: Table
@@ -54,7 +58,7 @@ INBOUND = Direction(NAT_IN, NAT_IN_DONE, NAT_IN_REPEATED)
 def helper_templates(
     direction: Direction, priority: int, match: Match, translation: Action, helpers: Iterable[Helper]
 ) -> Iterator[Template]:
-    """Yield the templates that add helpers to the NAT rule with this priority, match and translation."""
+    """Yield the flow templates that attach the FTP and TFTP helpers to the connections of one NAT rule."""
     look_up = translate(translate_as_before(), direction.done, commit=False)
     for helper in helpers:
         protocol = IP_PROTOCOL_NUMBERS[helper.protocol]
@@ -74,10 +78,10 @@ def helper_templates(
 
 
 def related_flows(mark: int) -> Iterator[Flow]:
-    """Yield the flows that commit related packets, which a lookup alone does not translate.
+    """Yield the flows that apply NAT to related packets, such as the first of an FTP data connection.
 
-    Such a packet opens an expected data connection. On the kernel datapath, it can also be an ICMP error from
-    the client's side of a connection (ovs_ct_nat in net/openvswitch/conntrack.c of Linux).
+    Conntrack translates these packets only when they are committed. On the kernel datapath, the same applies
+    to ICMP errors from the client's side (ovs_ct_nat in net/openvswitch/conntrack.c of Linux).
     """
     for _, done, repeated in (OUTBOUND, INBOUND):
         commit = ct(ZONE, table=done, commit=True, translate=translate_as_before())

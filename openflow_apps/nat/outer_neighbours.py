@@ -1,8 +1,7 @@
-"""Direct delivery from NAT routers to their neighbours, which are the systems in the outer subnet.
+"""Deliver packets from a NAT router directly to its neighbours in the outside subnet.
 
-A packet for a neighbour travels to the translating bridge as if it were for a next hop. After the
-translation, these flows replace the next hop with the neighbour. The topology provides the MAC addresses of
-declared neighbours, and the switch learns all other MAC addresses from ARP.
+A packet for a neighbour is first addressed to the router's next hop. After NAT, these flows replace the
+destination with the neighbour's MAC address. That MAC address comes from the topology file or from ARP.
 
 The switch cannot queue a packet while the daemon resolves an address. A packet for an unresolved neighbour
 therefore goes to the next hop, which may still deliver it.
@@ -48,10 +47,10 @@ from vswitchctl.pipeline.tables import (
 )
 
 MAX_NEIGHBOURS = 4096
-"""The number of neighbours that always fit into table outer_learned, for each outer network of a bridge."""
+"""The number of ARP entries that a bridge is guaranteed to hold for each outside network of NAT."""
 
 TO_NEXT_HOP, TO_DECLARED, TO_SUBNET = 80, 70, 60
-"""The priorities of direct delivery in table nat_out_done.
+"""The flow priorities in table nat_out_done for packets to the directly connected outside subnet.
 
 They are below the flows for the routers' own addresses, and above the flows for all other packets.
 """
@@ -64,13 +63,13 @@ gateway.
 """
 
 KNOWN = 100
-"""The priority of the flows in table outer_known."""
+"""The priority of the flows in table outer_known, which act on the result of the ARP cache lookup."""
 
 _GATEWAY_ADDRESS, _NEIGHBOUR_ADDRESS = GATEWAY_WORDS[0], NEXT_HOP_WORDS[0]
 _CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _REQUEST = tenant_punt(Opcode.OUTER_NEIGHBOUR, OUTER_KNOWN)
 
-# The port is learned together with the MAC address, because frames to a gateway skip table l2_learning.
+# Learn a neighbour's port with its MAC address, because frames to a gateway skip normal MAC learning.
 _LEARN = learn_mac(
     OUTER_LEARNED,
     copy_spec(f.ARP_SPA, _NEIGHBOUR_ADDRESS),
@@ -133,11 +132,14 @@ def _relay_flow(network: RoutedNetwork) -> Flow:
 
 
 def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[Flow]:
-    """Return the flows that the routers of one outer network share."""
+    """Yield the flows that find the MAC addresses of neighbours in one outside network.
+
+    All NAT routers on that network share these flows.
+    """
     (network,) = outer.networks
     mark, hops = cookie(network.owner), [hop for nat in nats for hop in nat.hops]
-    # A new uplink port changes the cookie, and the switch then deletes the entries with the old port
-    # (delete_learned in ovs-actions(7)).
+    # The cookie of the learned ARP entries changes whenever the uplink ports change.
+    # A new cookie makes the switch delete the outdated entries (delete_learned in ovs-actions(7)).
     entity = f"{network.owner.entity}/neighbours/{sorted({hop.ofport for hop in hops})}"
     learned = cookie(Owner(network.owner.topology, entity), LEARNED_RULE)
     for subnet, _ in _subnets(network):
@@ -165,13 +167,12 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
 
 
 def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) -> Iterator[Flow]:
-    """Return the flows that look up the neighbour for the translated packets of one router."""
+    """Yield the flows that look up the destination MAC address of a router's packets after source NAT."""
     mark = cookie(nat.owner)
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
-        # For a packet to the next hop itself, use the MAC address that the route declares or that the switch
-        # learned on the uplink.
+        # Packets addressed to the next hop itself use the next hop's configured or learned MAC address.
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):
@@ -180,7 +181,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
         for subnet, gateway in _subnets(network):
             actions = [
                 *to_hop,
-                # Charge packet-ins to the router's tenant, even if another bridge routed the packet.
+                # Count packet-ins against the rate limit of the router's tenant, wherever routing happened.
                 load(ROUTED_FROM, router.networks[0].tag),
                 load(_GATEWAY_ADDRESS, gateway),
                 move(f.IPV4_DST, _NEIGHBOUR_ADDRESS),
@@ -191,7 +192,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
 
 
 def request_neighbour(packet: PacketIn) -> Iterator[PacketOut]:
-    """Broadcast an ARP request for the packet's destination in the outer network."""
+    """Broadcast an ARP request for the packet's destination in the NAT router's outside network."""
     gateway, neighbour = packet.register(_GATEWAY_ADDRESS), packet.register(_NEIGHBOUR_ADDRESS)
     if neighbour != gateway and len(packet.data) >= ETHERNET:
         frame = build_address_request(packet.data[6:12], gateway.to_bytes(4), neighbour.to_bytes(4))

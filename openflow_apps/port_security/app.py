@@ -91,9 +91,8 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
-# A DHCP reply goes from the server port to the client port. Either port alone can deceive a client, so each
-# port has its own match. The number is a priority offset, which ensures that only one flow applies to a frame
-# with both ports.
+# A rogue DHCP reply can deceive a client with only one standard UDP port, so match each port separately.
+# Each match has a priority offset, so that only one flow applies to a packet that has both DHCP ports.
 _DHCP: tuple[tuple[Match, int], ...] = (
     ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
     ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
@@ -105,15 +104,15 @@ _ROUTER: tuple[tuple[Match, int], ...] = (
     ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_REDIRECT}, 0),
 )
 _GUARDS = [Template(PORT_SECURITY, GUARDED + offset, match) for match, offset in (*_DHCP, *_ROUTER)]
-# If Open vSwitch cannot parse the options of a neighbour solicitation, it reports the target and the source
-# link-layer address as zero.
+# Drop neighbour solicitations with malformed options.
+# If Open vSwitch cannot parse ND options, it reports the target and the source link-layer address as zero.
 _UNREADABLE = Template(PORT_SECURITY, GUARDED, {**_NS, ND_TARGET: 0})
 _REFUSED = [
     Template(PORT_SECURITY, REFUSED, match)
     for match in ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS}, {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA})
 ]
-# These flows drop a frame and record its source MAC address and port. `duplicate_macs.py` uses the records to
-# find duplicates of declared MAC addresses.
+# Record the source MAC address and the ingress port of dropped frames.
+# `duplicate_macs.py` reads the recorded addresses to detect duplicate MAC addresses.
 _DROP_AND_RECORD = [
     Template(PORT_SECURITY, priority, match, [record_refused_mac()])
     for priority, match in ((REFUSED, _ARP), (DEFAULT, {}))
@@ -121,8 +120,8 @@ _DROP_AND_RECORD = [
 _SPOOFED = [
     Template(SOURCE_ADDRESS, SPOOFED, {ETH_TYPE: ethertype}) for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6)
 ]
-# An endpoint without an address may send DHCP requests from 0.0.0.0. It may also send duplicate address
-# detection, router solicitations and MLD from the unspecified IPv6 address.
+# An endpoint without an IPv4 address may send DHCP requests from 0.0.0.0.
+# An endpoint may use the IPv6 source :: for duplicate address detection, router solicitations and MLD.
 _UNADDRESSED: tuple[Match, ...] = (
     {**_UDP4, IPV4_SRC: 0, UDP_SRC: DHCP_CLIENT, UDP_DST: DHCP_SERVER},
     *(
@@ -222,9 +221,9 @@ def _allow_ipv6(
 
 
 MAX_CACHED_TEMPLATES = 1024
-"""The maximum number of cached template sets.
+"""The maximum number of cached sets of port security flow templates.
 
-Most endpoints have one address of each IP version, and therefore share a template set.
+Most endpoints have one IPv4 and one IPv6 address, and therefore share the same set.
 """
 
 
@@ -238,11 +237,14 @@ def _source_templates(
     ipv4: tuple[int, ...],
     ipv6: tuple[int, ...],
 ) -> TemplateSet:
-    """Return the flow templates that allow one source MAC address and its IP prefixes.
+    """Return the flow templates that let a port send from one MAC address and its IP prefixes.
 
-    The template variables are the port, the MAC address and the address of each prefix, in this order.
-    `by_address` enables the check of IP source addresses. `probes` allows ARP probes, and `chooses` allows a
-    self-assigned link-local address. `ipv4` and `ipv6` contain the prefix lengths.
+    - `by_address` enables the check of IP source addresses.
+    - `probes` allows ARP probes.
+    - `chooses` allows a self-assigned link-local address.
+    - `ipv4` and `ipv6` contain the prefix lengths.
+
+    Fill the templates with the port, the MAC address and the address of each prefix, in this order.
     """
     next_table = SOURCE_ADDRESS if by_address else ARP_ND
     exempt = (*(_DHCP if dhcp_server else ()), *(_ROUTER if router else ()))
@@ -334,7 +336,7 @@ class PortSecurityApp:
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield one shared group of flows, and a group for each port with port security."""
+        """Yield the port security flows in groups, so that only changed ports are compiled again."""
         checked = [port for port in switch.ports if port.security is not None]
         if checked:
             securities = (port.security for port in checked if port.security is not None)

@@ -12,7 +12,7 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import REFUSED_MACS
 
 REFUSED_MAC_TIMEOUT, MAX_REFUSED_MACS = 300, 256
-"""A bridge keeps a refused MAC for this many seconds, and keeps at most this many refused MACs."""
+"""The lifetime in seconds and the maximum number of a bridge's records of blocked MAC addresses."""
 
 
 def record_refused_mac() -> Action:

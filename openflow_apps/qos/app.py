@@ -46,19 +46,20 @@ from vswitchctl.pipeline.tables import (
 FLOOD_TO_SENDER, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
 """The flow priorities in the QoS tables.
 
-In this order, they are for flooded copies to the ingress port, packets that get a DSCP value, rate-limited
-packets, and all other packets.
+- `FLOOD_TO_SENDER` is for the copy of a flooded frame that would return to its sender.
+- `MARKED` is for packets that get a DSCP value.
+- `LIMITED` is for rate-limited packets.
 """
 
 RATE_FROM, PACKETS_FROM, RATE_TO, PACKETS_TO = range(4)
-"""The slot numbers of a port's rate limit meters. Storm control uses the slots from 4 upwards.
+"""The indexes of a port's four rate limit meters. Storm control uses the indexes from 4 upwards.
 
-A slot number is part of the meter ID, so it must not change.
+An index is encoded in the OpenFlow meter ID, so it must not change.
 """
 
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
-# Flooding also creates a copy for the ingress port. That copy is never sent, so the meter must not count it.
+# Drop a flooded frame's copy for its own sender early, so that it does not count against the rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
@@ -142,7 +143,10 @@ class _PortFlowBuilder:
 def _used_slots(
     rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
 ) -> tuple[int | None, int | None]:
-    """Return the meter slots of the limits that are set, padded with None to two values."""
+    """Return the indexes of the meters that a port needs for its bit rate and packet rate limits.
+
+    A limit that is not set needs no meter. The result is padded with None to two values.
+    """
     slots = [slot for limit, slot in ((rate, rate_slot), (packets, packets_slot)) if limit is not None]
     return (slots[0] if slots else None), (slots[1] if len(slots) > 1 else None)
 

@@ -1,8 +1,8 @@
-"""Table punt: give each tenant its own share of a bridge's packet-ins.
+"""Limit the rate of packet-ins separately for each tenant of a bridge.
 
-The flows that send a copy of a packet to the daemon resubmit to this table (`pipeline.punt.tenant_punt`). The
-table selects the tenant's meter. The meter is an argument of the controller action, so the meter drops only
-the copy, and a logged packet is still forwarded. The app `qos` owns the table.
+A flow that copies a packet to the daemon resubmits to table punt (`pipeline.punt.tenant_punt`). That table
+belongs to the QoS app, and applies the tenant's meter. The meter is an argument of the controller action, so
+it drops only the copy. The original packet is still forwarded.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from vswitchctl.pipeline.registers import NETWORK, ROUTED_FROM
 from vswitchctl.pipeline.tables import PUNT
 
 BY_SENDER, BY_NETWORK, DEFAULT = 110, 100, 0
-"""The flow priorities in table punt. A routed packet is charged to the tenant of its source network."""
+"""The flow priorities in table punt, which limits each tenant's rate of packet-ins.
+
+A routed packet counts against the tenant of its source network.
+"""
 
 MAX_TENANT_RATE, BURST = 1000, 50
 """A tenant's maximum number of packet-ins per second, and the burst size.
@@ -38,12 +41,12 @@ Each tenant gets at least `MIN_TENANT_RATE` packet-ins per second.
 
 
 def share_flows(switch: Switch) -> Iterator[Flow]:
-    """Return the flows of table punt. A bridge without ACLs and routers needs no flows there."""
+    """Yield the flows that limit each tenant's packet-ins. A bridge without ACLs or routers needs none."""
     if not _sends_packet_ins(switch):
         return
     mark = cookie(switch.owner)
     yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
-    # Packet-ins from the outside network of a NAT router are charged to the tenant that receives the packets.
+    # Packet-ins from a NAT router's outside network count against the receiving tenant's rate limit.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)
@@ -68,7 +71,7 @@ def _sends_packet_ins(switch: Switch) -> bool:
 
 
 def _meter_ids(networks: tuple[SwitchNetwork, ...]) -> dict[str, int]:
-    """Return the meter id of each tenant. The id is derived from the lowest tag of the tenant's networks."""
+    """Return the ID of each tenant's packet-in meter, derived from the tenant's lowest network ID."""
     meter_ids: dict[str, int] = {}
     for network in sorted(networks, key=lambda network: network.tag):
         meter_ids.setdefault(network.tenant, meter_id(network.tag, PACKET_IN_SLOT))

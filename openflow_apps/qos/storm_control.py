@@ -29,9 +29,9 @@ Broadcast has its own limit but also matches the multicast flow, so it uses the 
 BROADCAST = 0xFFFFFFFFFFFF
 
 BROADCAST_SLOT, MULTICAST_SLOT, UNKNOWN_UNICAST_SLOT = 4, 5, 6
-"""The slot numbers of a port's storm control meters, which follow the slot numbers in `app.py`.
+"""The indexes of a port's storm control meters. The rate limits in `app.py` use the indexes 0 to 3.
 
-A slot number is part of the meter ID, so it must not change.
+An index is encoded in the OpenFlow meter ID, so it must not change.
 """
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)
@@ -49,7 +49,7 @@ def _storm_template(broadcast: bool, metered: bool) -> Template:
 
 
 def default_flows(mark: int, ports: Iterable[PortLimits]) -> Iterator[Flow]:
-    """Yield a default flow that passes packets on, for each storm control table that the bridge uses."""
+    """Yield the default flows of the storm control tables, which forward packets without a rate limit."""
     limited = list(ports)
     if any(limits.limits_groups for limits in limited):
         yield _STORM_DEFAULT(mark)

@@ -71,7 +71,7 @@ A route's priority is `PREFIX` plus its prefix length (100 to 228), so the longe
 """
 
 OVERSIZED = 400
-"""The priority of oversized packets in table mtu. Routes have the same priorities as in table route."""
+"""The priority of the flows in table mtu that drop oversized packets. It is higher than all routes."""
 
 TTL = 64
 """The TTL of a gateway's ping replies. IANA recommends this default in its list of IP option numbers."""
@@ -95,8 +95,7 @@ _DST = {4: f.IPV4_DST, 6: f.IPV6_DST}
 _BITS = {4: 32, 6: 128}
 _ND: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV6, f.IP_PROTO: f.PROTO_ICMPV6, f.ICMPV6_CODE: 0}
 
-# Open vSwitch never outputs a packet to its ingress port. Setting in_port to 0 lets the packet leave through
-# any port.
+# Clear in_port, because Open vSwitch otherwise refuses to send a packet back through its ingress port.
 _CLEAR_IN_PORT = load(_INGRESS, 0)
 _RETURN_TO_SENDER = [move(f.IN_PORT, OUT_PORT), _CLEAR_IN_PORT]
 
@@ -138,8 +137,8 @@ _SOLICITED = Template(
     ],
     goto=GATEWAY_ND,
 )
-# A solicitation for duplicate address detection has no link-layer address option (RFC 4862 section 5.4.2).
-# The switch drops such a solicitation, because it has no room for the option that the reply needs.
+# Drop neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
+# The switch builds an advertisement by rewriting the solicitation, and cannot add a missing option.
 _NO_SOURCE = Template(GATEWAY, KNOWN_ADDRESS + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,
@@ -280,7 +279,7 @@ def too_large(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
-    """Yield the gateway flows for one network of a router.
+    """Yield the flows that act as the default gateway of one network.
 
     `measured` contains the IP versions for which the router checks packets against an MTU.
     """
@@ -313,17 +312,20 @@ def _match_prefix(router: int, version: int, prefix: tuple[int, int]) -> tuple[i
 
 
 def _enter_network(tag: int, gateway: int) -> list[Action]:
-    """Return the actions that decrement the TTL and send a packet from the gateway of the next network."""
+    """Return the actions that route a packet into the network with the ID `tag`.
+
+    The actions decrement the TTL, and set the source MAC address to `gateway`.
+    """
     return [dec_ttl(), load(NETWORK, tag), set_field(f.ETH_SRC, gateway), _CLEAR_IN_PORT]
 
 
 def _route_flows(
     mtu: int, prefix: tuple[int, Match], actions: Sequence[Action], goto: Table, mark: int
 ) -> Iterator[Flow]:
-    """Yield the flows of one route into a network with the given MTU.
+    """Yield the flows of one route.
 
-    Table route checks the packet's length, and table mtu then routes the packet. If `mtu` is 0, table route
-    routes the packet without a check.
+    The first flow compares the packet's length with the MTU, and the second flow forwards the packet. If
+    `mtu` is 0, the length check is omitted.
     """
     priority, match = prefix
     if mtu:
@@ -405,4 +407,4 @@ class Routing:
 APP = Routing()
 
 APPS = [APP, next_hop.APP]
-"""The apps that routing registers. Next hops have their own app, because their flows have other inputs."""
+"""The apps for routing and for next hop resolution, which can be recompiled independently."""

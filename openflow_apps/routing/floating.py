@@ -36,10 +36,16 @@ from vswitchctl.pipeline.tables import (
 )
 
 DECLARED, RANGE = 100, 90
-"""The priorities in table floating for an interface's declared addresses and for allowed address ranges."""
+"""The flow priorities in table floating, which looks up the MAC address of a virtual IP.
+
+An address that is configured on an interface overrides a range of allowed addresses.
+"""
 
 UNDECLARED = 90
-"""The priority of possible virtual IPs in table neighbour, below the fixed addresses of interfaces."""
+"""The priority of the flow in table neighbour that treats an unknown destination as a virtual IP.
+
+The flows for the fixed addresses of interfaces override this flow.
+"""
 
 TO_GATEWAY, ANNOUNCED = 96, 95
 """The priorities of the flows that learn virtual IPs in table gateway.
@@ -57,10 +63,11 @@ _BROADCAST = 0xFFFFFFFFFFFF
 
 
 class _AddressFields(NamedTuple):
-    """The packet fields from which the switch learns the virtual IPs of one IP version.
+    """The packet fields from which the switch learns the MAC address of a virtual IP.
 
-    `said` matches an ARP packet or a neighbour advertisement. `address` and `mac` are the fields that contain
-    the announced addresses.
+    - `said` is the match for an ARP packet or a neighbour advertisement.
+    - `address` is the field with the announced IP address.
+    - `mac` is the field with the announced MAC address.
     """
 
     ethertype: int
@@ -88,7 +95,10 @@ _VERSIONS = {
 
 
 def _split_into_words(field: Field) -> Iterator[tuple[Bits, Bits]]:
-    """Yield each 32-bit word of an address field with its register, most significant word first."""
+    """Split an IP address field into 32-bit words, and pair each word with a register to store it.
+
+    The most significant word comes first.
+    """
     count = field.bits // 32
     for number, word in enumerate(NEXT_HOP_WORDS[:count]):
         yield Bits(field, 32 * (count - 1 - number), 32, field.name), word
@@ -121,7 +131,10 @@ _KNOWN = (
 
 
 def floating_known_flows(owner: Owner) -> Iterator[Flow]:
-    """Yield the flows of table floating_known, which all routers of a bridge share."""
+    """Yield the flows that forward a packet to a virtual IP after its MAC address was looked up.
+
+    If the MAC address is stale or unknown, the flows make the daemon resolve it.
+    """
     return (template(cookie(owner)) for template in _KNOWN)
 
 
@@ -139,7 +152,7 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 
 def load_virtual_ip(version: int, address: int) -> list[Action]:
-    """Return the actions that load a next hop's virtual IP into the registers that table floating matches."""
+    """Return the actions that store a virtual IP in registers, so that its MAC address can be looked up."""
     words = address_words(NEXT_HOP_WORDS, version, address)
     return [load(word, words[word.name]) for word in NEXT_HOP_WORDS if word.name in words]
 
@@ -170,7 +183,7 @@ def _lookup_flow(floating_range: FloatingRange) -> Flow:
 
 
 def source_flows(source: FloatingSource) -> Iterator[Flow]:
-    """Return the flows of table gateway that learn from the announcements and the replies of one MAC."""
+    """Yield the flows that learn from ARP or ND that a virtual IP has moved to a given MAC address."""
     version = _VERSIONS[source.version]
     address, length = source.prefix
     bits = version.address.bits

@@ -52,7 +52,10 @@ The values also serve as the priorities of the learned flows.
 
 KNOWN = 100
 WITHOUT_MAC_OPTION, LEARN_FROM_REQUEST, LEARN_FROM_REPLY, LEARN_FROM_OTHER = 123, 122, 121, 120
-"""The priorities in table gateway for ARP and ND from a next hop, above the gateway's own flows."""
+"""The priorities of the flows that learn a next hop's MAC address from ARP or neighbour discovery.
+
+In table gateway, they override the gateway's normal flows.
+"""
 
 _WORDS = {4: 1, 6: 4}
 
@@ -78,11 +81,13 @@ _KNOWN = [
 
 
 def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Action]:
-    """Return the actions that learn a MAC address from the packet field `mac`.
+    """Return the learn actions that add the MAC address in the field `mac` to a neighbour cache table.
 
-    The actions add two flows. The first flow expires after a fixed time, and the second flow stays while it
-    is in use. `key` lists what else the flows match or load. `limit` is the maximum number of flows, or 0 for
-    no limit.
+    A cache entry consists of two flows. The flow for the reachable state expires after a fixed time. The flow
+    for the stale state remains while it is in use.
+
+    `key` adds matches or register loads to both flows. `limit` is the maximum number of learned flows, or 0
+    for no limit.
     """
     return [
         learn(
@@ -120,9 +125,10 @@ _ADVERTISEMENT: Match = {
 
 
 def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
-    """Return two templates that learn a next hop's MAC address from ARP or neighbour discovery.
+    """Return two flow templates that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    The first template consumes frames to the gateway. The second template forwards all other frames.
+    The first template handles frames addressed to the gateway, and drops them after learning. The second
+    template handles the remaining frames, and forwards them after learning.
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
@@ -160,7 +166,7 @@ def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark:
 
 
 def reply_flow(hop: NextHop) -> Flow:
-    """Return the flow of table gateway that receives the next hop's replies to the gateway."""
+    """Return the flow that learns a next hop's MAC address from its ARP or ND replies."""
     learn_from_reply, _ = _LEARNING_TEMPLATES[hop.version]
     return learn_from_reply(cookie(hop.owner), **_template_variables(hop), gateway_mac=hop.gateway[1])
 
@@ -198,10 +204,10 @@ def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[st
 
 
 def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send an ARP request or a neighbour solicitation for a next hop from the gateway of its network.
+    """Send an ARP request or a neighbour solicitation to find the MAC address of a next hop.
 
-    The request leaves through the next hop's uplink. A request for a virtual IP is flooded to the whole
-    network.
+    The request comes from the gateway, and leaves through the uplink that leads to the next hop. A request
+    for a virtual IP is flooded to the whole network instead.
     """
     version = version_of(packet.data)
     if version is None:

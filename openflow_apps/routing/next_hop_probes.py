@@ -1,8 +1,9 @@
-"""Probes that check whether a next hop is alive, and the flows of table gateway that count its replies.
+"""Check whether a next hop is alive by sending ARP or ND probes and counting the replies.
 
-A probe is the ARP request or neighbour solicitation with which the daemon also resolves a next hop. It passes
-table lan_to, which removes the gateway's address on a LAN of several hosts. The replies are counted, and not
-sent to the daemon. Therefore a tenant that exhausts its share of packet-ins cannot cause a false alarm.
+On a LAN that several hosts share, table lan_to replaces the gateway's source address in each probe.
+
+The replies only increase flow counters, and are not sent to the daemon. A next hop therefore does not appear
+dead when a tenant exceeds its packet-in rate limit.
 """
 
 from __future__ import annotations
@@ -22,10 +23,9 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, GATEWAY, OUTPUT
 
 COUNTED = 92
-"""The priority of the counting flows in table gateway.
+"""The priority of the flows in table gateway that count and drop a next hop's probe replies.
 
-The flows that learn virtual IPs have a higher priority. The flows for all other frames to a gateway have a
-lower priority, and they would also drop these replies.
+It is below the flows that learn virtual IPs, and above the flow that drops unhandled frames to a gateway.
 """
 
 _TO_GATEWAY: Match = {NETWORK: Var("network"), f.ETH_DST: Var("gateway_mac")}
@@ -43,10 +43,10 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return a flow that counts the replies of each next hop that has a declared MAC address.
+    """Return the flows that count the probe replies of next hops with a static MAC address.
 
-    The other next hops already have flows that learn their MAC addresses. If several routers share a next
-    hop, the flow belongs to the last of these routers.
+    A next hop with a learned MAC address needs no extra flow, because its learning flow counts the replies.
+    Routers with the same next hop share one flow, which carries the last router's cookie.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
     return iter({flow.key: flow for flow in flows}.values())

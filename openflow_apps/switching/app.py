@@ -1,4 +1,7 @@
-"""The entry point of switching. Its three apps have different inputs, and are compiled separately."""
+"""The three switching apps: ARP and ND suppression, layer 2 forwarding, and MAC learning.
+
+They are separate apps so that each can be recompiled independently.
+"""
 
 from openflow_apps.switching import arp_nd, l2, learning
 

@@ -62,7 +62,11 @@ TARGET_LINK_LAYER = 2
 """The type of the ND option that contains the target's MAC address (RFC 4861 section 4.6.1)."""
 
 MUST_FLOOD, KNOWN, DEFAULT = 110, 100, 0
-"""The flow priorities for requests that must be flooded, for declared addresses, and for other frames."""
+"""The flow priorities of ARP and ND suppression.
+
+`MUST_FLOOD` is for requests that must not be suppressed, such as ARP probes. `KNOWN` is for requests for an
+address that the topology declares.
+"""
 
 
 def advertisement_fields(flags: int) -> list[Action]:
@@ -113,8 +117,8 @@ _UNICAST_ARP = Template(
 )
 # An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
 _PROBE = Template(ARP_ND, MUST_FLOOD, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
-# Only the destination MAC address becomes unicast (RFC 6085). If the IPv6 destination were unicast too, the
-# target could omit its MAC address from the reply (RFC 4861 section 4.4).
+# Send the neighbour solicitation to a unicast MAC address, but keep its IPv6 multicast address (RFC 6085).
+# A reply to an IPv6 unicast solicitation may omit the target's MAC address (RFC 4861 section 4.4).
 _UNICAST_ND = Template(
     ARP_ND,
     KNOWN,
@@ -122,8 +126,8 @@ _UNICAST_ND = Template(
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )
-# A solicitation without a source link-layer option is flooded. It may be duplicate address detection (RFC
-# 4862 section 5.4.2), and it has no room for the option that a reply needs.
+# Flood neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
+# The switch builds an advertisement by rewriting the solicitation, and cannot add a missing option.
 _NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
@@ -139,8 +143,8 @@ _SOLICITED = Template(
     ],
     goto=ND_ANSWER,
 )
-# Setting nd_tll needs a second table. The field exists only in advertisements, and the frame was still a
-# solicitation when it matched in table arp_nd.
+# A flow can set the target's MAC address (nd_tll) only if it matches a neighbour advertisement.
+# Table arp_nd matches the solicitation, so a second table has to complete the advertisement.
 _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(ETH_SRC, ND_TLL), in_port()])
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
@@ -184,9 +188,9 @@ class ArpNd:
         return (flow for part in single(self.parts(switch)) for flow in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield one shared group of flows, and a group for each declared address."""
+        """Yield the ARP and ND flows in groups, so that only changed addresses are compiled again."""
         has_endpoints = any(port.endpoint for port in switch.ports)
-        # Index 1 is the IP version of a `KnownAddress`. `itemgetter` is used for speed.
+        # Collect the IP versions of all addresses. `itemgetter` is faster than attribute access.
         versions = frozenset(map(itemgetter(1), switch.addresses))
         yield Part("shared", (switch.owner, has_endpoints, versions), _shared_flows)
         yield Parts(switch.addresses, _address_part)

@@ -56,10 +56,14 @@ from vswitchctl.pipeline.tables import (
 )
 
 KNOWN, FLOODED, UNKNOWN, DEFAULT = 100, 90, 10, 0
-"""The priorities of declared MACs, of broadcast and multicast, of unknown unicast, and of other frames.
+"""The flow priorities for MAC address lookup and flooding.
 
-If flooding needs several flows, the continuation flows have the priority `FLOODED` + 1. The flooding flows
-for frames from an overlay add 2 to these priorities.
+- `KNOWN` is for MAC addresses that the topology declares.
+- `FLOODED` is for broadcast and multicast.
+- `UNKNOWN` is for unknown unicast.
+
+If a flood is split across several flows, the priority of the later flows is higher by 1. The priority for
+flooding frames from a tunnel is higher by 2.
 """
 
 MAX_PORTS_PER_FLOW = 900
@@ -70,9 +74,9 @@ limited, because Open vSwitch stops processing a packet after 4,096 resubmits (o
 """
 
 MAX_CACHED_FLOOD_ACTIONS = 1 << 14
-"""The maximum number of cached actions that flood a frame to one port.
+"""The size of the cache for per-port flooding actions.
 
-Each new port recompiles its network's flooding flows, but most of their actions stay the same.
+Adding a port rebuilds its network's flooding flows. The cache saves encoding the unchanged ports again.
 """
 
 
@@ -112,7 +116,7 @@ _SKIP_FLOOD = Template(FLOOD, DEFAULT, {}, goto=NEXT)
 
 
 def _limited_network_tags(port: SwitchPort, learning: Collection[int]) -> tuple[int, ...]:
-    """Return the tags of the networks in which the port's unknown unicast traffic is rate-limited."""
+    """Return the IDs of the networks in which the port's unknown unicast traffic is rate-limited."""
     if port.limits is None or port.limits.unknown_unicast is None:
         return ()
     return tuple(membership.tag for membership in port.memberships if membership.tag in learning)
@@ -147,10 +151,11 @@ def _shared_flows(owner: Owner) -> Iterator[Flow]:
 
 @dataclass(frozen=True, slots=True)
 class _FloodPorts:
-    """The properties of ports that affect flooding.
+    """The port settings that determine how a flooded frame is delivered.
 
-    `ways` maps a port to the table that handles its copy of a frame. The default is table output. `limited`
-    contains the ports with inbound rate limits, and `rejecting` contains the ports with inbound reject rules.
+    - `ways` gives the next OpenFlow table for each port's copy of the frame. The default is table output.
+    - `limited` contains the ports with inbound rate limits.
+    - `rejecting` contains the ports with inbound ACL reject rules.
     """
 
     ways: Mapping[int, Table]
@@ -158,7 +163,7 @@ class _FloodPorts:
     rejecting: frozenset[int]
 
     def of(self, ports: Collection[int]) -> _FloodPorts:
-        """Return the flooding properties of only the given ports."""
+        """Return a copy of these flooding settings that covers only the given ports."""
         next_tables = {port: self.ways[port] for port in ports if port in self.ways}
         return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
@@ -192,7 +197,10 @@ def _flood_action(port: int, by: Table, limited: bool) -> Action:
 
 @cache
 def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
-    """Return the byte layout of the actions that flood to one port, and the fields that the actions set."""
+    """Pre-encode the actions that copy a flooded frame to a port, leaving the port number open.
+
+    Return the byte template and the names of the fields that the actions modify.
+    """
     load_port = load(OUT_PORT, Var("port"))
     return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
 
@@ -210,8 +218,8 @@ def _flood_flows(
 ) -> Iterator[Flow]:
     """Yield the flows that flood the frames of a network to the ports in `to`.
 
-    If `mesh` is not 0, the flows match only frames from that overlay. `to` then excludes the overlay's
-    tunnels, because the other hosts have already received the frame (split horizon).
+    A non-zero `mesh` restricts the flows to frames from one tunnel mesh. The caller must then omit that
+    mesh's tunnels from `to`, because the remote hosts have already received the frame (split horizon).
     """
     parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
     for part, start in enumerate(parts):

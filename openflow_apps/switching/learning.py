@@ -37,15 +37,17 @@ addresses, addresses to learn, and all other frames.
 """
 
 SINGLE_FLOW_LIMIT = 2
-"""The learn limit that allows one flow. It is 2, because Open vSwitch also counts the replaced flow."""
+"""The `limit` of a learn action that should keep only one learned flow.
+
+The value is 2, because Open vSwitch counts both the old and the new flow when it replaces an entry.
+"""
 
 _GROUP_SOURCE = Template(L2_LEARNING, INVALID, {ETH_SRC: (GROUP_BIT, GROUP_BIT)})
 _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: Var("mac")}, goto=NEXT)
 _LEARN_SOURCE = learn(
     L2_LEARNED,
     priority=UNKNOWN,
-    # Use a hard timeout, because only frames from a MAC address restart its ageing (IEEE 802.1Q section
-    # 8.8.3).
+    # Use a hard timeout, because frames to a MAC must not refresh its entry (IEEE 802.1Q section 8.8.3).
     hard_timeout=Var("ageing"),
     cookie=Var("learned"),
     limit=Var("limit"),

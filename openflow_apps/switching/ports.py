@@ -1,4 +1,4 @@
-"""The flows of each port: table classify selects the network, and table output adds the tag or tunnel ID."""
+"""The flows that assign a port's incoming frames to a network, and tag or tunnel its outgoing frames."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ from vswitchctl.pipeline.tables import (
 )
 
 SPECIAL_FRAME, KNOWN, DEFAULT = 110, 100, 0
-"""The flow priorities for BPDUs and double-tagged frames, for a port's other frames, and for the default."""
+"""The priorities of the per-port flows.
+
+`SPECIAL_FRAME` is for BPDUs and double-tagged frames. `KNOWN` is for a port's normal traffic.
+"""
 
 
 def _classify_template(tagged: bool, learn: bool, flood: bool, goto: Table, tunnel: bool = False) -> Template:
@@ -86,9 +89,9 @@ _CLASSIFY_RETURNED = Template(
     {IN_PORT: Var("far"), VLAN_VID: 0},
     [push_vlan(), set_vlan(Var("vid")), output(Var("device"))],
 )
-# Drop double-tagged frames. By default, Open vSwitch parses only one VLAN tag (vlan-limit in
-# ovs-vswitchd.conf.db(5)), and reports the second tag as the Ethertype. If the frame left through an untagged
-# port, the second tag would move it into another VLAN.
+# Drop double-tagged frames, because the inner tag would allow VLAN hopping through an untagged port.
+# By default, Open vSwitch parses only one VLAN tag (vlan-limit in ovs-vswitchd.conf.db(5)).
+# A second VLAN tag is matched as the frame's Ethertype.
 _TAGGED_TWICE = [
     Template(CLASSIFY, SPECIAL_FRAME, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN
 ]
@@ -117,7 +120,7 @@ _FROM_SERVICE = Template(
     [load(NETWORK, Var("network")), load(MESH, SERVICE)],
     goto=SOURCE_ADDRESS,
 )
-# Only frames that table arp_nd has marked reach a DHCP service, so frames from links and uplinks are dropped.
+# The DHCP service receives only frames from local endpoints, which table arp_nd labels with SERVICE.
 _INTO_SERVICE = Template(
     OUTPUT, KNOWN, {NETWORK: Var("network"), MESH: SERVICE, OUT_PORT: Var("port")}, [output(Var("port"))]
 )
@@ -154,9 +157,10 @@ def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) 
 
 
 def _table_after_classify(port: SwitchPort) -> Table:
-    """Return the table that follows table classify for frames from this port.
+    """Return the next OpenFlow table for a frame from this port, after its network is identified.
 
-    Frames from links skip port security and ARP suppression, because their ingress bridge has applied both.
+    Frames from a neighbouring bridge skip port security and ARP suppression, because the first bridge has
+    applied both.
     """
     if port.security is not None:
         return PORT_SECURITY

@@ -86,7 +86,7 @@ ROUTES: tuple[BaseRoute, ...] = tuple(
 )
 """All routes of the API.
 
-Several applications can share these routes, because a route gets its application from each request.
+The routes hold no application state, so several FastAPI applications can share them.
 """
 
 MIN_GZIP_BYTES = 1024

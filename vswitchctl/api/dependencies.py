@@ -29,9 +29,9 @@ Waiting requests have a separate limit so that a thread is always available for 
 """
 
 FOR_TENANTS = "__vswitchctl_for_tenants__"
-"""The name of the attribute that marks a route handler as safe for tenant tokens.
+"""The name of the attribute that allows tenant-restricted API tokens to use a route handler.
 
-A marked handler returns only the tenant's own objects. The handler either returns a list that is filtered
+The handler must return only the tenant's own objects. It either returns a list that is filtered
 automatically, or has a `TenantDep` or `InventoryDep` parameter.
 """
 

@@ -54,15 +54,15 @@ class Peers(Protocol):
     def known(self) -> Mapping[str, StoredHost]:
         """Return all hosts by name, including the local host.
 
-        Raise Unreachable if the list of hosts cannot be read from the intent database.
+        Raise Unreachable if the list of hosts cannot be read from the cluster database.
         """
 
     def ask_all(
         self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
-        """Start a request to each host in `hosts`, or by default to all other hosts.
+        """Start a request to each host in `hosts`, or by default to all remote hosts.
 
-        Raise Unreachable if the list of hosts cannot be read from the intent database.
+        Raise Unreachable if the list of hosts cannot be read from the cluster database.
         """
 
     def ask(self, host: str, question: PeerRequest) -> Reply:
@@ -121,7 +121,7 @@ def question_of(request: Request, *but: str) -> PeerRequest:
 
 
 def waits(query: Sequence[tuple[str, str]]) -> float:
-    """Return the total seconds in the query parameters `wait`, `window` and `timeout`."""
+    """Return how many seconds a request may block: the sum of `wait`, `window` and `timeout`."""
     texts = [value for name, value in query if name in ("wait", "window", "timeout")]
     return sum(float(text) for text in texts if re.fullmatch(r"[0-9]{1,4}(\.[0-9]*)?", text))
 
@@ -143,7 +143,7 @@ EverywhereDep = Annotated[bool, Depends(_covers_all_hosts)]
 
 
 class Elsewhere(Generic[V]):
-    """Fetches the items of a list from the other hosts. The constructor starts the requests."""
+    """Sends an API list request to all remote hosts. The constructor starts the requests."""
 
     def __init__(self, request: Request, view: type[V]) -> None:
         self._peers = peers_of(request)
@@ -154,14 +154,14 @@ class Elsewhere(Generic[V]):
             try:
                 self._replies = self._peers.ask_all(question_of(request, "limit", "cursor"))
             except VswitchctlError as error:
-                # The intent database has never been read, so the list will contain only local items.
+                # The cluster's hosts are unknown without the database, so list only local items.
                 self._unknown = error
 
     def with_own(self, own: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
-        """Wait for the other hosts, and merge their items with the local items that `own` returns.
+        """Wait for the remote hosts, and merge their items with the local items that `own` returns.
 
-        Return the merged items and an error message for each host that failed. Errors that make the whole
-        request fail are raised by `settled`.
+        Return the merged items and an error message for each host that failed. Raise an error if the request
+        is invalid or if all hosts fail.
         """
         parts = {self._peers.host: outcome(lambda: located(own(), self._peers.host))}
         for host, reply in self._replies.items():
@@ -174,7 +174,7 @@ class Elsewhere(Generic[V]):
 
 
 def located(views: Sequence[V], host: str) -> Sequence[V]:
-    """Return the items with their `host` field set to `host`, if their class derives from `OnHost`."""
+    """Label each list item with the host that reported it, if the item's class derives from `OnHost`."""
     if not host or not views or not isinstance(views[0], OnHost):
         return views
     return [view.model_copy(update={"host": host}) for view in views]
@@ -204,13 +204,13 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
 
 
 def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
-    """Split the results of the hosts into replies, sorted by host, and error messages by host.
+    """Separate the hosts' successful replies from their errors.
 
-    `own` is the name of the local host. NotFound from a host does not count as a failure, because an object
-    may exist on only one host.
+    Return the replies in host name order, and an error message for each failed host. NotFound does not count
+    as a failure, because an object may exist on only one host.
 
-    Raise the local host's UserError if the request itself is invalid. Raise the most specific error if all
-    hosts fail, and NotFound if no host has the object.
+    Raise UserError if the local host, `own`, rejects the request as invalid. Raise the most specific error if
+    all hosts fail, and NotFound if no host has the object.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
     not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}

@@ -61,8 +61,8 @@ class Flows:
 def flows_of_hosts(request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None) -> Flows:
     """Query the flows of all hosts that the request covers, starting at the cursor `after`.
 
-    `own` is the function that reads the flows of the local host. This function passes on the errors of `own`
-    and `settled`.
+    The callback `own` reads the flows of the local host. Raise an error if the query is invalid or if all
+    hosts fail.
     """
     return _FlowFanOut(request, own, query, after).flows()
 
@@ -158,7 +158,7 @@ class _FlowFanOut:
             try:
                 part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])
             except RetryableError:
-                # The host has become unreachable since its first reply. The next page reports the failure.
+                # The host has just become unreachable. The request for the next page will report it.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 

@@ -70,9 +70,10 @@ class Host:
     ) -> None:
         """Create the services that the API routes call.
 
-        Requests about this host read `local_store`, because `store` would first load the topologies of all
-        other hosts. `hand_over` and `aborted` are methods of `MigrationCoordinator`. `process_problems`
-        returns the value of `HostView.problems`.
+        - `local_store` serves requests about this host. Unlike `store`, it does not load the topologies of
+          remote hosts.
+        - `hand_over` and `aborted` are the live migration callbacks of `MigrationCoordinator`.
+        - `process_problems` returns the problems to show in this host's status.
         """
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
@@ -124,7 +125,7 @@ class Host:
         health = self.health.views()
         switch_stopped = is_switch_stopped(health)
         findings = (*health_findings(health), *self._doctor(switch_stopped))
-        # Skip the remaining checks, because they need a running switch and responsive drivers.
+        # The remaining checks cannot run if Open vSwitch is stopped or the reconciliation loop hangs.
         if switch_stopped or self._loop.snapshot().hang is not None:
             return findings
         try:
@@ -136,6 +137,6 @@ class Host:
                 *(finding for detection in detections for finding in detection.findings(findings)),
             )
         except RetryableError as error:
-            # The results of the earlier checks already report the cause of this error.
+            # Only log the error, because the earlier diagnostic checks already report its cause.
             LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)
             return findings

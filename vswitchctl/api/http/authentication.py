@@ -35,9 +35,9 @@ _log = logging.getLogger(__name__)
 
 REALM = 'Bearer realm="vswitchctl"'
 MAX_WARNINGS_PER_SECOND, MAX_WARNING_BURST = 0.1, 3
-"""The rate and the burst size of log warnings about each unauthenticated client.
+"""The rate limit and burst size for log warnings about one unauthenticated client.
 
-The limit prevents such a client from filling the log.
+The limit prevents a client from flooding the log.
 """
 
 
@@ -251,7 +251,7 @@ def _wrap_send_with_audit(send: Send, caller: Caller, peer: Peer, scope: Scope, 
 
 
 def _audit(caller: Caller, peer: Peer, scope: Scope, call: Call | None, status: int) -> None:
-    """Write an audit log line for a request that needs more than the viewer role, even if refused.
+    """Write an audit log line for an accepted or refused request, unless the viewer role permits it.
 
     The line contains the caller, the client address, the method, the path and the status. To prevent log
     injection, the line omits the query and the headers, and quotes the caller and the path.

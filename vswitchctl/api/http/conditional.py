@@ -20,7 +20,7 @@ from vswitchctl.errors import NotFound, Outdated
 _TAG: Final = re.compile(r'(W/)?"([^"]*)"')
 
 MAX_GENERATION: Final = 2**63 - 1
-"""The highest possible generation, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
+"""The highest version number of a topology, which is the largest OVSDB integer (RFC 7047 section 3.1)."""
 
 IfNoneMatch = Annotated[
     str | None,
@@ -76,7 +76,7 @@ class Condition:
 
     @property
     def absent(self) -> bool:
-        """Return whether the request requires that the object does not exist yet (`If-None-Match: *`)."""
+        """Return whether the request may only create a new object (`If-None-Match: *`)."""
         return (self._if_none_match or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
@@ -110,9 +110,9 @@ class Condition:
         )
 
     def _check_if_none_match(self, topology: str, now: int) -> int:
-        """Return the current generation `now`, or raise Outdated if If-None-Match lists it.
+        """Raise Outdated if If-None-Match lists `now`, the topology's current generation number.
 
-        See RFC 9110 section 13.1.2.
+        Otherwise, return `now`. See RFC 9110 section 13.1.2.
         """
         if str(now) in (text for _, text in _parse_etags(self._if_none_match or "")):
             raise Outdated(
@@ -129,7 +129,7 @@ class Condition:
 
 
 def _parse_etags(header: str) -> list[tuple[str | None, str]]:
-    """Return the weakness prefix ('W/' or None) and the generation of each ETag in a header."""
+    """Split each ETag of a header into its weak prefix ('W/' or None) and its generation number."""
     return [(match[1], match[2].partition(";")[0]) for match in _TAG.finditer(header)]
 
 

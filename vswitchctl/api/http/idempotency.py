@@ -36,7 +36,7 @@ IDEMPOTENCY_HEADER: Final = "Idempotency-Key"
 MAX_CACHED_KEYS: Final = 256
 """The maximum number of cached idempotency keys. The oldest key is evicted first.
 
-The daemon remembers the same number of operations.
+The value matches the size of the daemon's operation history.
 """
 
 KEY_LIFETIME: Final = 24 * 3600.0
@@ -181,7 +181,7 @@ class IdempotencyKeys:
 
 
 def _replay_body(body: bytes, receive: Receive) -> Receive:
-    """Return an ASGI `receive` function that first delivers `body` and then calls `receive`."""
+    """Return an ASGI `receive` function that replays a request body that has already been read."""
     pending = [body]
 
     async def again() -> Message:

@@ -25,9 +25,9 @@ A topology document with 10,000 namespaces and their source locations needs abou
 """
 
 MAX_VIEWER_BODY_BYTES = 4 * 2**20
-"""The maximum size in bytes of a request body from a caller with the viewer role.
+"""The maximum size in bytes of a request body from a caller with the read-only viewer role.
 
-A viewer cannot apply a topology, but one viewer token can request many plans at the same time.
+Viewers upload topologies only for dry runs. The limit is low because a viewer can start many at once.
 """
 
 MAX_DISCARDED_BYTES = 2 * MAX_BODY_BYTES
@@ -37,10 +37,9 @@ MIN_BODY_RATE = 50_000
 """The minimum upload rate of a request body in bytes per second, after an initial grace period."""
 
 MAX_BUCKETS = 4096
-"""The maximum number of token buckets in a rate limiter.
+"""The maximum number of clients that a token bucket rate limiter tracks.
 
-The least recently used bucket is evicted. Unless there are very many clients, that bucket has already
-refilled.
+The least recently used bucket is evicted. Eviction is usually harmless, because an idle bucket is full.
 """
 
 CLIENT_PREFIX_LENGTH = 64
@@ -54,13 +53,13 @@ A client with one IPv6 address usually controls the whole /64 (RFC 7421).
 class ApiLimits:
     """The timeouts, in seconds, and the request and connection limits of the API server.
 
-    `head` is the timeout for the request headers, counted from their first byte or from the start of the
-    connection. `body` is the grace period before `MIN_BODY_RATE` applies. `write` is the timeout for a client
-    that has stopped reading.
-
-    `connections` limits the connections of each listener. `rate` is the number of requests per second for
-    each token or client, and `burst` is the burst size. `concurrent` limits the requests in progress for each
-    token.
+    - `head` is the time allowed for the request headers, from their first byte or the start of the
+      connection.
+    - `body` is the grace period before the minimum upload rate applies.
+    - `write` is the timeout for a client that has stopped reading.
+    - `connections` is the maximum number of connections per listener.
+    - `rate` and `burst` limit the requests per second of each token or client.
+    - `concurrent` is the maximum number of running requests per token.
     """
 
     head: float = 10.0
@@ -87,7 +86,7 @@ def limits_of(settings: Settings) -> ApiLimits:
 
 
 def site_of(address: str) -> str:
-    """Return the key under which a client is limited: its IPv4 address, or its IPv6 /64 prefix."""
+    """Return the address that identifies a client for rate limits: its IPv4 address or its IPv6 /64."""
     client_ip = ip_address(address.partition("%")[0])
     if not isinstance(client_ip, IPv6Address):
         return str(client_ip)
@@ -133,7 +132,10 @@ class Buckets:
 
 
 class Slots:
-    """A concurrency limiter with a fixed number of slots per key. This class is not thread-safe."""
+    """Limits the concurrent requests or connections for each key, such as a client address.
+
+    This class is not thread-safe.
+    """
 
     def __init__(self, each: int) -> None:
         self._each = each

@@ -41,9 +41,9 @@ _log = logging.getLogger(__name__)
 class Listener:
     """A non-blocking listening socket, with the functions that set up each accepted connection.
 
-    `protocol` creates the HTTP protocol object of a connection. `peer` identifies the client, and raises
-    OSError if the client has disconnected. `tls` returns the SSL context for the next handshake, and is None
-    for a listener without TLS.
+    - `protocol` creates the HTTP protocol object of a connection.
+    - `peer` identifies the client. It raises OSError if the client has disconnected.
+    - `tls` returns the SSL context for the next handshake. It is None for a listener without TLS.
     """
 
     listening: socket.socket
@@ -131,8 +131,8 @@ class Door:
                 ssl_shutdown_timeout=seconds,
             )
         except OSError as error:
-            # The TLS handshake failed or timed out, or the client disconnected. The transport closes the
-            # socket.
+            # The TLS handshake failed or timed out, or the client disconnected.
+            # The socket needs no cleanup here, because the asyncio transport closes it.
             certificate_error = _describe_certificate_error(error)
             if certificate_error:
                 self._log_warning(f"refused a connection from client {peer}: {certificate_error}")

@@ -14,9 +14,10 @@ def _do_nothing() -> None:
 class Peer:
     """The client of an API connection.
 
-    `uid` is the user ID of an authorized process on the Unix socket. `address` is the IP address of a TCP
-    client. If the client is another daemon, `host` is the host name in its certificate. `abort` closes the
-    connection immediately, and must be called from the thread that serves the connection.
+    - `uid` is the user ID of an authorized process on the Unix socket.
+    - `address` is the IP address of a TCP client.
+    - `host` is the host name in the client certificate of a remote daemon.
+    - `abort` closes the connection immediately. Call it only from the thread that serves the connection.
     """
 
     uid: int | None = None

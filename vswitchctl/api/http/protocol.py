@@ -29,8 +29,8 @@ _log = logging.getLogger(__name__)
 class Step(Enum):
     """The phase of an HTTP connection, which determines the timeout that applies.
 
-    In the phase WORK, the connection waits for the application or for the next request. uvicorn limits the
-    wait for the next request.
+    WORK means that the application is handling a request or that the connection is idle. This phase has no
+    timeout here, and uvicorn closes idle connections itself.
     """
 
     HEAD = auto()
@@ -97,7 +97,7 @@ class BoundedProtocol(H11Protocol):
         if self.on_end is not None:
             self.on_end()
 
-    # The following methods manage a single timer, which limits the current phase of the connection.
+    # The following methods enforce the timeout of each connection phase with a single timer.
 
     def _follow(self) -> None:
         step = self._where()

@@ -74,9 +74,9 @@ TlsContext = Callable[[], ssl.SSLContext]
 
 
 class _Uvicorn(uvicorn.Server):
-    """A uvicorn server that does not accept connections itself.
+    """A uvicorn server whose listening sockets each have their own protocol and TLS settings.
 
-    For each listening socket, a `Door` accepts the connections and applies the protocol of that socket.
+    The class `Door` accepts the connections in place of uvicorn.
     """
 
     def __init__(self, config: uvicorn.Config, limits: ApiLimits, ready: Callable[[], None]) -> None:
@@ -112,8 +112,7 @@ class _Uvicorn(uvicorn.Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Generator[None, None, None]:
-        # The daemon handles signals itself, because uvicorn would raise each signal again after shutting
-        # down.
+        # Disable uvicorn's signal handling, which would raise each signal again after the shutdown.
         yield
 
 

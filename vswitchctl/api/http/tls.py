@@ -30,7 +30,7 @@ CREATE_CERTIFICATE_REMEDY = (
 PEER_PORT = 6644
 """The default TCP port for requests between daemons.
 
-The number follows port 6640 of OVSDB and the ports 6641 to 6643 of common OVSDB databases.
+It is the next port after 6640 to 6643, which OVSDB servers commonly use.
 """
 
 FREEBIND = {
@@ -47,8 +47,8 @@ Python 3.11 has no constants for these options.
 class TlsFiles:
     """The certificate and key files of a TLS listener.
 
-    `setting` is the name of the listener's setting, for use in error messages. `clients` is the CA
-    certificate that verifies clients, or None if clients need no certificate.
+    - `setting` is the configuration key that error messages mention, such as api_listen.
+    - `clients` is the CA certificate that verifies clients, or None if clients need no certificate.
     """
 
     setting: str
@@ -76,8 +76,7 @@ class TlsFiles:
         context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
         context.set_alpn_protocols(["http/1.1"])
         try:
-            # The empty password stops OpenSSL from prompting if the key is encrypted. The daemon has no
-            # terminal.
+            # Pass an empty password so that OpenSSL never prompts, because the daemon has no terminal.
             context.load_cert_chain(self.certificate, self.key, password=lambda: b"")
         except (ssl.SSLError, OSError) as error:
             raise UserError(
@@ -142,8 +141,8 @@ class Telling:
 def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
     """Return a socket that listens on 'ADDRESS:PORT' or '[ADDRESS]:PORT'.
 
-    The host may get the address later, for example by DHCP. Clients can connect from then on. Raise Conflict
-    if the address is in use, and UserError for other failures.
+    Binding succeeds if the host does not have the address yet, for example while it waits for DHCP. Raise
+    Conflict if the address is in use, and UserError for any other failure.
     """
     family, address, port = parse_address(text, setting)
     listener = socket.socket(family, socket.SOCK_STREAM)

@@ -80,8 +80,8 @@ def _remove_stale(path: Path) -> None:
 def _listen(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        # On Linux, bind() creates the socket file with the mode of the descriptor. Using umask(2) instead
-        # would also affect the files that other threads create.
+        # On Linux, bind() creates the socket file with the mode of the descriptor.
+        # Use fchmod() instead of umask(2), because the umask affects all threads.
         os.fchmod(listener.fileno(), 0o600)
         listener.bind(str(path))
         listener.listen(BACKLOG)
@@ -107,7 +107,7 @@ def unix_peer(connection: socket.socket) -> Peer:
 def identity(path: Path) -> tuple[int, int] | None:
     """Return the device and inode numbers of a file, or None if the file does not exist.
 
-    The numbers distinguish a socket file from a later file with the same path.
+    The server uses the result to detect that its socket file has been replaced.
     """
     try:
         status = path.lstat()
