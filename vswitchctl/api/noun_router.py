@@ -22,7 +22,7 @@ PROBLEM_RESPONSES: Final[dict[int | str, dict[str, Any]]] = {
 
 
 class NounRoute(APIRoute):
-    """A route of the API. If its function returns a tuple of views, the route gets pagination."""
+    """An API route that automatically adds pagination if its handler returns a list of objects."""
 
     def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
         endpoint, list_options = listed(path.removeprefix(PREFIX), endpoint)

@@ -1,4 +1,7 @@
-"""OpenAPI examples for the lists in `routes/objects.py`, based on the network in `examples.py`."""
+"""Example nodes, interfaces, ACLs, routes and addresses for the OpenAPI documentation.
+
+The examples describe the same network as `examples.py`.
+"""
 
 from __future__ import annotations
 

@@ -108,8 +108,7 @@ REFUSALS: Final = {
 
 def describe(document: dict[str, Any], calls: Calls) -> None:
     """Add error replies, shared parameters, roles and examples to FastAPI's OpenAPI document."""
-    # The examples are imported late because they load all models, and the OpenAPI document is rarely
-    # requested.
+    # Import the examples only now, because they load all data models and are rarely needed.
     from vswitchctl.api.examples import EXAMPLES
 
     responses = document["components"].setdefault("responses", {})
@@ -137,10 +136,10 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
 
 
 def _describe_access(document: dict[str, Any], calls: Calls) -> None:
-    """Add the security scheme and the required role of each operation to the OpenAPI document.
+    """Document bearer authentication and the required role of each API route in OpenAPI.
 
-    OpenAPI 3.1 section 4.8.30 allows a scheme of type http to list roles instead of scopes. The extension
-    `x-tenants` states whether a token that is restricted to a tenant may call the operation.
+    OpenAPI 3.1 section 4.8.30 allows a security scheme of type http to list roles instead of scopes. The
+    extension field `x-tenants` states whether a tenant's token may use the route.
     """
     components = document.setdefault("components", {})
     components.setdefault("securitySchemes", {})[SCHEME] = {

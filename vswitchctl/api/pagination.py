@@ -1,11 +1,10 @@
 """Paginate, filter and sort the API's lists, and send them as a JSON array or as NDJSON.
 
-A route handler only returns a tuple of the local host's items, which are `View` objects. `listed` wraps the
-handler, merges in the items of the other hosts, and adds the parameters `limit` and `cursor`. The wrapper
-also adds the filters `topology` and `tenant` if the items have those fields.
+A route handler returns only the items of the local host. This module adds the items of the remote hosts, and
+handles the query parameters `limit`, `cursor`, `topology` and `tenant`.
 
-A list is sorted by the fields that identify an item. A cursor holds the values of those fields for the last
-returned item, so the cursor stays valid when items are added or removed.
+The cursor for the next page holds the sort key of the last returned item. A cursor therefore stays valid when
+items are added or removed.
 """
 
 from __future__ import annotations
@@ -67,9 +66,9 @@ CHUNK_SIZE: Final = 64 * 1024
 """The approximate size in bytes of each chunk of a streamed list."""
 
 AT_ONCE: Final = 200
-"""The maximum number of list items, about 50 kB, that are sent without streaming.
+"""A list with at most this many items (about 50 kB) is sent in one piece.
 
-Streaming would be slower for such a short list.
+Streaming a short list would be slower.
 """
 
 LINK_HEADER_SCHEMA: Final = {
@@ -116,10 +115,10 @@ PageDep = Annotated[Page, Depends(_page)]
 
 
 def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any], dict[str, Any]]:
-    """Add pagination and filters to a route handler that returns a tuple of `View` objects.
+    """Add pagination and filters to an API route handler that returns a list.
 
-    Return the handler to register and additional OpenAPI options for its route. A handler with another return
-    type is not wrapped.
+    Return the wrapped handler and the OpenAPI options for its route. The handler is wrapped only if its
+    return type is a tuple of `View` objects.
     """
     signature = inspect.signature(endpoint, eval_str=True)
     view = _view_of(signature)
@@ -230,7 +229,10 @@ async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
 
 
 def _filters(view: type[View]) -> list[str]:
-    """Return the filters that apply to a list, based on the fields of its items and nested items."""
+    """Return the query filters (`topology`, `tenant`) that an API list supports.
+
+    A filter is supported if the list's items, or objects nested in them, have a field of the same name.
+    """
     nested_fields = [
         field_name
         for nested_type in _nested_view_types(view).values()
@@ -240,7 +242,10 @@ def _filters(view: type[View]) -> list[str]:
 
 
 def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
-    """Return the item class of each field of `view` that holds a tuple of nested views."""
+    """Find the nested lists in a reply model, such as the NICs of a VM.
+
+    The result maps the field name of each list to the class of its items.
+    """
     arguments = {name: get_args(field.annotation) for name, field in view.model_fields.items()}
     return {
         name: args[0]
@@ -309,10 +314,12 @@ def _build_list_reply(
 
 
 def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[list[View], str | None]:
-    """Return the sorted items of one page and the next page's cursor, or None on the last page.
+    """Sort a list by the fields in `names`, and return one page and the cursor for the next page.
 
-    `names` lists the fields to sort by. Sort keys need not be unique, so a cursor holds both the last item's
-    key and the number of items already returned with that key. Raise UserError if the cursor is invalid.
+    On the last page, the returned cursor is None. A cursor holds the sort key of the last returned item.
+    Several items can share that key, so the cursor also counts how many of them were returned.
+
+    Raise UserError if the client's cursor is invalid.
     """
 
     def key(one: View) -> tuple[Any, ...]:

@@ -1,4 +1,4 @@
-"""Plan a change on all hosts of a topology by merging the plans that their daemons compute."""
+"""Preview a topology change: ask each host what it would change, and merge the replies."""
 
 from __future__ import annotations
 
@@ -26,22 +26,23 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
 ) -> PlanView:
-    """Return the local host's plan merged with the plans of the other hosts.
+    """Collect the planned changes from all hosts of a topology, and merge them into one plan.
 
-    `hosts` contains the hosts of both the stored and the new topology. `own` computes the local plan, and
-    `body` is the request body for the other hosts. An unreachable host adds a warning to the plan. If a host
-    rejects the change, this function raises that host's error.
+    An unreachable host adds a warning to the plan. If a host rejects the change, its error is raised.
+
+    - `hosts` names the hosts that the topology uses before or after the change.
+    - `own` computes the plan of the local host.
+    - `body` is the request body to send to the remote hosts.
     """
     peers = peers_of(request)
-    # Omit the list of topology changes, which can be long. The requesting host has already computed that
-    # list.
+    # Omit the long topology diff from a reply to another host, which has already computed the diff.
     if caller_of(request).host:
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
     original = question_of(request)
-    # Omit default values, because an older release rejects unknown keys. Omitting only unset fields would not
-    # be enough, because all fields of a stored object are set.
+    # Omit fields with default values, because a host with an older release rejects unknown fields.
+    # Pydantic's `exclude_unset` is not enough, because all fields of a stored object count as set.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
     question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})
@@ -66,7 +67,7 @@ def planned(
 
 
 def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
-    """Add the ID of the intent database that this host uses to the host's plan."""
+    """Add the ID of this host's database to a plan, so that a split brain can be detected."""
     local_host = peers.known().get(peers.host)
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 

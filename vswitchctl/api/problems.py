@@ -73,7 +73,7 @@ def problem_of(error: VswitchctlError) -> Problem:
 
 
 def operation_problem(operation: OperationView) -> Problem:
-    """Return the problem document for a client that waited for an operation that failed.
+    """Return the RFC 9457 error document that reports a failed operation, such as an apply.
 
     The status is 502 Bad Gateway, because the host rejected the changes that the daemon requested.
     """
@@ -156,9 +156,10 @@ def _handle_http_error(request: Request, error: Exception) -> Response:
 
 
 def _allowed_methods(request: Request) -> list[str]:
-    """Return the HTTP methods of all the routes that match the request's path most specifically.
+    """Return the HTTP methods that the request's path accepts, for the Allow header of a 405 reply.
 
-    Starlette itself reports the methods of only one route.
+    Starlette reports the methods of only one route. This function combines all routes that best match the
+    path.
     """
     matches = [
         (_literal_length(route.path), route.methods or set())
@@ -170,9 +171,10 @@ def _allowed_methods(request: Request) -> list[str]:
 
 
 def _literal_length(path: str) -> int:
-    """Count the literal characters of a path template, as a measure of how specific it is.
+    """Return the length of a URL path template without its `{placeholders}`.
 
-    For example, `{name}:rollback` is more specific than `{name}`.
+    A greater length means a more specific route. For example, `{name}:rollback` is more specific than
+    `{name}`.
     """
     return len(re.sub(r"\{[^}]*\}", "", path))
 
@@ -199,8 +201,8 @@ def _describe_exception(request: Request, error: Exception) -> str:
 
 
 def _handle_unexpected_error(request: Request, error: Exception) -> Response:
-    # After this handler returns, Starlette raises the exception again. The server then logs the traceback and
-    # closes the connection.
+    # After this handler returns, Starlette raises the exception again.
+    # The HTTP server logs the exception's traceback and closes the connection.
     return problem_response(
         Problem(
             type=URN + "internal-error",

@@ -92,7 +92,7 @@ class Calls:
         return (call for _, call in self._calls)
 
     def find(self, method: str, path: str) -> Call | None:
-        """Return the route for a method and path, or None if the router will reply with 404 or 405."""
+        """Return the API route for an HTTP method and path, or None if no route matches."""
         return next(
             (call for pattern, call in self._calls if call.method == method and pattern.match(path)), None
         )

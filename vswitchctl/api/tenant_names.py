@@ -8,9 +8,9 @@ from vswitchctl.topology.queries.vm_references import named_ends
 
 
 def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
-    """Return whether the tenant owns an object that is named `text` and has a kind in `kinds`.
+    """Return whether the tenant owns an object with the name `text`, such as 'web1' or 'shop/web1'.
 
-    `text` has the form '[TOPOLOGY/]NAME'.
+    `kinds` lists the object types to search, such as 'nodes' or 'networks'.
     """
     for topology, owned in known.items():
         for kind in kinds:
@@ -41,9 +41,9 @@ def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
 
 
 def _vm_endpoint(known: dict[str, TenantPart], text: str) -> str:
-    """Resolve a VM name of the form '[TOPOLOGY/]NETWORK/DOMAIN' to an endpoint of the tenant.
+    """Find the interface of a tenant's VM from a name of the form '[TOPOLOGY/]NETWORK/VM'.
 
-    Raise NotFound if no endpoint matches, and UserError if several endpoints match.
+    Raise NotFound if no interface matches, and UserError if several interfaces match.
     """
     endpoints = [
         f"{topology}/{endpoint}"

@@ -1,8 +1,10 @@
 """Restrict the API so that a tenant's token sees only the objects of that tenant.
 
-Access is denied by default. A list contains only the items that the tenant owns. Any other route refuses a
-tenant's token unless the handler has a `TenantDep` or `InventoryDep` parameter. A request that names an
-object of another tenant fails with NotFound, and the error suggests no similar names.
+- Access is denied by default.
+- A route that returns a list omits the items that the tenant does not own.
+- Any remaining route must filter its data through a `TenantDep` or `InventoryDep` parameter. Otherwise the
+  route refuses a tenant's token.
+- A request for another tenant's object fails with NotFound, and the error suggests no similar names.
 """
 
 from __future__ import annotations
@@ -57,7 +59,10 @@ ALLOWED_FLOW_FILTERS = frozenset(
         *("match", "packet", "source", "sort", "limit", "window", "after"),
     )
 )
-"""The `FlowQuery` fields that a tenant may set. This module checks what each field can reveal."""
+"""The filters that a tenant may use when listing OpenFlow flows.
+
+This module ensures that these filters reveal nothing about other tenants.
+"""
 
 ALLOWED_TRACE_FIELDS = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
 """The `TraceRequest` fields that a tenant may set.
@@ -73,9 +78,9 @@ ENTITY_FILTERS = {
     "port": ("port", ("interfaces", "links", "nodes")),
     "entity": ("entity", ("",)),
 }
-"""The query filters whose value is the name of an object.
+"""The API query filters that name an object, such as `?network=web`.
 
-Each filter maps to the noun for error messages and to the kinds of object that the name may refer to.
+A tenant may name only its own objects. Each value is (noun for error messages, object types to search).
 """
 
 V = TypeVar("V", bound=View)
@@ -144,19 +149,19 @@ class TenantScope:
         )
 
     def reduced(self, views: Iterable[V], reduce: Callable[[V, TenantPart], V | None]) -> tuple[V, ...]:
-        """Return the list items that the tenant owns, each transformed by the function `reduce`.
+        """Return only the tenant's items of an API list, with details about other tenants removed.
 
-        An item is omitted if `reduce` returns None.
+        The callback `reduce` removes those details from one item, or returns None to hide the whole item.
         """
         ownership = self._owned_by_topology()
         results = (reduce(view, ownership[vars(view)["topology"]]) for view in self._views(views, ownership))
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
-        """Return the arguments for a list handler, with MAC and conntrack queries limited to the tenant.
+        """Restrict a tenant's request for MAC addresses or conntrack entries to the tenant's own data.
 
-        `topology` is the topology in the request path, if any. Raise NotFound if an argument names an object
-        that the tenant does not own.
+        Return the new arguments for the route handler. For any kind of list, raise NotFound if the request
+        names an object that the tenant does not own. `topology` is the topology name in the URL path, if any.
         """
         arguments, filters = dict(given), {"topology": topology, **given}
         for name, value in given.items():
@@ -189,7 +194,10 @@ class TenantScope:
         )
 
     def stored(self, topology: str) -> Stored:
-        """Return the tenant's part of a stored topology, with the generation of the whole topology."""
+        """Return a copy of a stored topology that contains only the tenant's objects.
+
+        The copy keeps the version number (generation) of the whole topology.
+        """
         owned, stored = self._owned_in(topology), self._host.inventory.stored(topology)
         sources = {entity: text for entity, text in stored.sources.items() if entity in owned.entities}
         return Stored(owned.document, stored.generation, {}, sources, places=stored.places)
@@ -211,9 +219,9 @@ class TenantScope:
         return self.views(self._host.inventory.tenants(everywhere=everywhere))
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Return the tenant's ACL log lines after the line number `after`, waiting up to `timeout`.
+        """Return the tenant's ACL log lines whose sequence number is greater than `after`.
 
-        Log lines of other tenants do not end the wait.
+        If there are none, wait up to `timeout` seconds. Log lines of other tenants do not end the wait.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -224,7 +232,7 @@ class TenantScope:
             after = lines[-1].number
 
     def vms(self) -> tuple[VmView, ...]:
-        """Return the VMs in which the tenant owns a NIC, and hide all other NICs of those VMs."""
+        """Return the VMs that have a NIC of the tenant. Each VM lists only the tenant's NICs."""
         vms = []
         for view in self._host.vms.vms():
             nics = self.views(view.nics)
@@ -236,7 +244,7 @@ class TenantScope:
         return tuple(vms)
 
     def flows(self, query: FlowQuery) -> Iterator[FlowView]:
-        """Return the flows of the tenant's objects. The query may name only objects of the tenant."""
+        """Return the tenant's OpenFlow flows. Reject a query that names another tenant's object."""
         ownership = self._owned_by_topology()
         self._check_query(query)
         try:
@@ -275,7 +283,7 @@ class TenantScope:
                 raise NotFound(f"unknown {noun} '{text}'")
 
     def trace(self, request: TraceRequest) -> TraceView:
-        """Trace a packet from an endpoint of the tenant to another such endpoint or to an IP address.
+        """Trace a packet between two endpoints of the tenant, or from its endpoint to an IP address.
 
         Raise Forbidden if the path of the packet would reveal objects of other tenants.
         """
@@ -313,10 +321,10 @@ class TenantScope:
         return view
 
     def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
-        """Return the error for a trace whose path includes objects that the tenant does not own.
+        """Return the error that refuses a packet trace through objects that the tenant does not own.
 
-        The error names a shared ACL only if an interface of the tenant uses that ACL, because the tenant then
-        already knows the name.
+        The message may name an ACL that several tenants share. It does so only if the ACL is attached to one
+        of this tenant's interfaces, because the tenant then already knows the name.
         """
         shared_acls = {
             f"{name}/acls/{acl}": acl
@@ -373,7 +381,10 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
 
 
 def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
-    """Return whether a tenant owns a list item, based on its `tenant` field or else its `owner`."""
+    """Return whether an item of an API list belongs to the tenant.
+
+    If the item names no tenant, check whether the tenant owns the topology object that the item describes.
+    """
     view_tenant = getattr(view, "tenant", "")
     return bool(view.owner) and (
         view_tenant == tenant if view_tenant else view.owner.format_map(vars(view)) in mine.entities
@@ -381,15 +392,15 @@ def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
 
 
 def _without_foreign_names(view: V, mine: TenantPart) -> V:
-    """Return a list item without the names of objects that the tenant does not own."""
+    """Return an API list item with all references to other tenants' or shared objects removed."""
     visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
     return view.model_copy(update=visible) if visible else view
 
 
 def _tenant_summary(view: TopologyView, mine: TenantPart, tenant: TenantView | None) -> TopologyView:
-    """Return a topology summary with the counts and the status of only the tenant's objects.
+    """Return the topology summary that a tenant sees, which counts only the tenant's own objects.
 
-    The status message of the whole topology could name objects of other tenants.
+    The summary shows the tenant's own status, because the overall status could name other tenants' objects.
     """
     document = mine.document
     status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {"reason": ""}

@@ -1,6 +1,6 @@
-"""Remove references to other tenants' objects from the list items that a tenant may see.
+"""Remove references to other tenants' objects from the API lists that a tenant receives.
 
-`TenantScope.reduced` calls the functions of this module, and omits an item if the function returns None.
+Each function cleans one list item. A result of None hides the whole item from the tenant.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def own_address(view: AddressView, own: TenantPart) -> AddressView | None:
 
 
 def own_nat_fields(view: RouterView, own: TenantPart) -> dict[str, object]:
-    """Return the NAT fields of a router, without the networks and the targets of other tenants."""
+    """Return a router's outside network, floating IPs and port forwards, limited to one tenant."""
     return {
         "outside": view.outside if view.outside in own.document.networks else "",
         "floating": {address: text for address, text in view.floating.items() if own.has_target(text)},

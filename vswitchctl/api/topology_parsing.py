@@ -50,10 +50,10 @@ TopologyLookup = Callable[[str], Topology | None]
 
 @dataclass(frozen=True, slots=True)
 class _ParsedBody:
-    """A parsed request body, with the hashes that show whether the result can be reused.
+    """A cached parse result, with hashes that detect whether the next request has the same topology.
 
-    `body` is the hash of the whole request body. `layout` is the hash of the topology without its groups and
-    ACLs.
+    - `body` is the hash of the whole request body.
+    - `layout` is the hash of the topology without its groups and ACLs.
     """
 
     body: bytes
@@ -62,10 +62,10 @@ class _ParsedBody:
 
 
 class DocumentParser:
-    """Parses JSON topology documents, and reuses the Python objects of unchanged parts.
+    """A parser for JSON topologies that reuses objects from the previous version of the topology.
 
-    The objects come from the previous document or from the stored topology. The validator, the planner and
-    the compiler compare objects by identity, so they process only the changed parts.
+    For example, an unchanged network remains the same Python object as in the last request or in the stored
+    topology. Validation, planning and flow compilation recognise the object by identity, and skip it.
     """
 
     def __init__(self) -> None:
@@ -89,7 +89,7 @@ def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topolog
 
 
 class FileParser:
-    """Parses YAML topology files, and reuses the Python objects of unchanged parts."""
+    """A parser for YAML topology files that reuses unchanged objects from the previous version."""
 
     def __init__(self) -> None:
         self._last: tuple[ReadFile, TopologyDocument] | None = None
@@ -121,7 +121,8 @@ class FileParser:
 def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
     """Parse a JSON request body. Raise ValidationError if the body does not match the schema.
 
-    If the topology differs from the previous request `last` only in groups and ACLs, the rest is reused.
+    `last` is the result for the previous request. If only groups and ACLs have changed since then, the
+    remaining sections of the topology are taken from `last` to save time.
     """
     try:
         data = from_json(body)
@@ -137,9 +138,10 @@ def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _Parsed
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
-    """Build a document from `data`, using the topology `last` with the groups and ACLs in `policy`.
+    """Parse only the groups and ACLs of a request, and reuse the rest of the previous topology.
 
-    Raise ValidationError, which is a subclass of ValueError, if the data does not match the schema.
+    `data` is the decoded request body, and `policy` holds its groups and ACLs. Raise ValidationError (a
+    subclass of ValueError) if they do not match the schema.
     """
     parsed = Topology.model_validate_json(to_json({"name": last.name, **policy}))
     topology = last.model_copy(update={name: getattr(parsed, name) for name in POLICY_SECTIONS})
@@ -160,8 +162,8 @@ FileName = Annotated[
 ]
 """The query parameter that names the uploaded topology file.
 
-The length is limited because the source location of every object repeats the name. Even a small file with a
-long name would use much memory.
+The length of the name is limited to save memory, because the daemon stores 'FILE:LINE' for every object in
+the file.
 """
 
 

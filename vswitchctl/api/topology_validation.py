@@ -37,7 +37,7 @@ def known(host: Host, name: str) -> Stored | None:
 
 
 def validation(draft: Draft) -> ValidationView:
-    """Return all errors and warnings of a document, and the number of flows that each ACL needs."""
+    """Validate a topology, and return its errors, its warnings and the flow count of each ACL."""
 
     def place(path: Path) -> Place:
         return place_of_source(draft.sources.get("/".join(map(str, path[:2])), ""))
@@ -57,10 +57,10 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
-    """Add removal instructions to an error about a node that is not in the topology file.
+    """Suggest `vswitchctl node remove` in an error about a node that is not in the topology file.
 
-    `kept` names the nodes that were added with a command or the API. Errors that concern neither these nodes
-    nor their links are returned unchanged.
+    `kept` names the nodes that were added with a command or the API instead of the file. Only errors about
+    these nodes or their links get the suggestion.
     """
     link = re.match(r"links\[(\d+)\]", error.path)
     is_about_node = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
@@ -77,16 +77,16 @@ def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str
 
 
 def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
-    """Check a document against the stored topologies. Return the topology that the document replaces."""
+    """Validate a new version of a topology, and return the currently stored version, if any."""
     name = document.topology.name
     stored = known(host, name)
-    # `exact` marks a document from the history, which a client sends to plan or perform a rollback.
+    # For a rollback (`exact` is true), accept values that earlier versions of the topology already had.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
 
 def _past_versions(host: Host, name: str) -> Iterator[Topology]:
-    """Yield the topology of each generation in the history that has a readable document, newest first."""
+    """Yield the stored versions of a topology, newest first. Skip unreadable versions."""
     try:
         generations = host.inventory.history(name)
     except NotFound:
@@ -99,11 +99,12 @@ def _past_versions(host: Host, name: str) -> Iterator[Topology]:
 def check(
     document: TopologyDocument, known: Stored | None = None, past: Callable[[], Iterable[Topology]] = tuple
 ) -> None:
-    """Validate a document, and raise InvalidTopology with every error and its position in the file.
+    """Validate a topology, and raise InvalidTopology with every error and its position in the file.
 
-    `known` is the stored topology that the document replaces. Parts that are unchanged from `known` are
-    treated as valid. `past` returns earlier versions of the topology, and is called only if the document
-    exceeds a limit or has a value that only earlier releases accepted.
+    `known` is the currently stored version of the topology. Unchanged objects are not validated again.
+
+    `past` loads the earlier versions. They are needed only to decide whether to tolerate an exceeded limit,
+    or a value that only older releases accepted.
     """
     topology, sources = document.topology, document.sources
 
@@ -143,9 +144,9 @@ def _find_errors(document: TopologyDocument, known: Stored | None) -> tuple[Find
 
 
 def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[Finding, ...]:
-    """Return the errors in the ACLs and groups that differ from the valid topology `former`.
+    """Validate only the ACLs and groups that have changed since the previous version of a topology.
 
-    All other sections of the two topologies must be the same.
+    The previous version `former` must be valid, and nothing except ACLs and groups may have changed.
     """
     topology = document.topology
 
@@ -158,4 +159,7 @@ def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[F
 
 
 _find_errors_cached: Final = Latest(_find_errors)
-"""A validator that caches its last result, because clients usually plan a document before applying it."""
+"""Validates a topology and caches the last result.
+
+Clients usually send the same topology twice: first to preview the changes, and then to apply them.
+"""

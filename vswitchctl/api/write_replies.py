@@ -1,4 +1,7 @@
-"""Reply to a write request with its operation, either immediately or after the operation ends."""
+"""Build the HTTP reply to a request that changes a topology.
+
+The change runs in the background. The client chooses whether the reply waits for the change to finish.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,10 @@ from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
 OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
-"""The ASGI scope key of a callback that receives the request's operation as soon as it starts."""
+"""The key under which the idempotency middleware stores a callback in the ASGI scope.
+
+The callback notifies the middleware as soon as the requested topology change has started.
+"""
 
 Wait = Annotated[
     float | None,
@@ -39,11 +45,11 @@ WRITE_ROUTE_OPTIONS: Final[dict[str, Any]] = {
         202: {"description": "The operation has started.", "headers": LOCATION},
     },
 }
-"""The OpenAPI options of a route that starts an operation and replies with `Write.answer`."""
+"""The OpenAPI description of the 200 and 202 replies of the routes that change a topology."""
 
 
 class Write:
-    """A request that changes a topology, with its precondition and the time its client will wait."""
+    """An API request that changes a topology, with its HTTP precondition (If-Match) and timeout."""
 
     def __init__(
         self, request: Request, host: Host, waiting: CapacityLimiter, condition: Condition, wait: float | None
@@ -55,7 +61,10 @@ class Write:
         self._wait = wait
 
     def expected(self, topology: str) -> int | None:
-        """Return the generation that the request expects the topology to have. See `Condition.expected`."""
+        """Return the version number that the topology must have for this write request to succeed.
+
+        Return 0 if the topology must not exist, and None if the request has no HTTP precondition.
+        """
         return self.condition.expected(self.host, topology)
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
@@ -96,4 +105,4 @@ async def _build_create_request(
 
 ChangeDep = Annotated[Write, Depends(_build_change_request)]
 CreateDep = Annotated[Write, Depends(_build_create_request)]
-"""The dependency for a write route that may create an object and so also accepts If-None-Match."""
+"""The FastAPI dependency for routes that can create an object. It supports If-None-Match."""

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")
 
 LOG_POLL_TIMEOUT = 5.0
-"""The number of seconds for which a request waits for a new log line. This is the daemon's maximum."""
+"""The long-polling timeout for new ACL log lines, in seconds. The daemon allows no longer timeout."""
 
 
 def acls(
@@ -78,9 +78,9 @@ def acls(
 
 
 def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
-    """Return the rules of an ACL or of a topology.
+    """Return the ACL rules that the user selected by ACL name, topology name or topology file.
 
-    If `name` matches an ACL and also a topology or a file, the function selects the ACL.
+    If `name` is ambiguous, it is treated as the name of an ACL.
     """
     rules = client.acls()
     if name is None:
@@ -132,7 +132,8 @@ def _read_log_batches(client: Client, follow: bool) -> Iterator[tuple[AclLogLine
     while True:
         try:
             if disconnected and last_line not in client.acl_log():
-                last_line = None  # The daemon has restarted, so its line numbers start again.
+                # A daemon restart resets the log's sequence numbers, so read the log from the start.
+                last_line = None
             lines = client.acl_log(last_line.number if last_line else 0, LOG_POLL_TIMEOUT)
         except RetryableError as error:
             disconnected = True

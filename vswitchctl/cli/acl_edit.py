@@ -48,7 +48,7 @@ EntryArgument = Annotated[
 
 
 SECTIONS: dict[str, Section] = {"acl": "acls", "group": "groups"}
-"""Maps the name of a command group to the section of the topology that its commands edit."""
+"""Maps the commands `acl` and `group` to the sections of the topology file that they edit."""
 
 
 def register(app: typer.Typer) -> None:
@@ -131,13 +131,14 @@ def remove(
     change = PolicyChange(_selected_section(ctx), name, None)
     with context.client(ctx) as client:
         if dry_run:
-            client.policy(topology, change.section, name)  # This call fails if the entry does not exist.
+            # Fetch the ACL or group only to raise an error if it does not exist.
+            client.policy(topology, change.section, name)
             exit_with_plan(_plan_policy_change(client, topology, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)
 
 
 def _plan_policy_change(client: Client, topology: str, change: PolicyChange) -> PlanView:
-    """Return the plan for the stored topology with one ACL or group replaced or removed."""
+    """Preview the changes that setting or removing one ACL or group would cause, for --dry-run."""
     stored = client.generation(topology, client.topology(topology).view.generation)
     entries = {**getattr(stored.topology, change.section), change.name: change.value}
     entity = f"{change.section}/{change.name}"

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 TIMEOUT = scaled(300.0)
-"""The default number of seconds to wait for an operation.
+"""The default number of seconds to wait for a topology change to finish.
 
-The value is far above the time to apply 1,000 namespaces, but short enough for a script whose operation
-hangs.
+Creating 1,000 network namespaces takes far less time. The timeout keeps a script from hanging if the change
+never finishes.
 """
 
 MAX_STEP_WIDTH = 30
@@ -77,7 +77,8 @@ def apply(
         )
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # Print the faults last, even if stdout and stderr go to the same file.
+            # Flush stdout first, so that the warnings on stderr come last if both streams go to one file.
+            sys.stdout.flush()
             print_faults(client, plan.topology)
         if within is not None:
             ask_to_confirm(client, operation, json)
@@ -111,10 +112,10 @@ def destroy(
 def confirm(
     plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False, document: object = None
 ) -> None:
-    """Show the plan, and ask the user for confirmation unless --yes is given.
+    """Show the planned changes, and ask the user for confirmation unless --yes is given.
 
-    With --json, the plan goes to standard error. The caller binds the operation to the generation of the
-    plan, so the operation cannot revert a change that was applied in the meantime.
+    With --json, the plan goes to standard error. The topology may change while the prompt is open. To avoid
+    overwriting that change, the caller sends the plan's topology version as a precondition.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
@@ -136,10 +137,10 @@ def finish(
     json: bool,
     plan: PlanView | None = None,
 ) -> None:
-    """Wait for an operation to finish, and print its result.
+    """Wait for an operation, such as an apply, to finish, and print its result.
 
-    If `timeout` is None, the function does not wait. The optional `plan` supplies the number of changes on
-    all hosts.
+    If `timeout` is None, the function does not wait. `plan` is used only to print the total number of
+    changes.
     """
     last = operation if timeout is None else _wait_for_operation(client, operation, timeout)
     if json:
@@ -163,10 +164,10 @@ def finish(
 
 
 def _format_success(last: OperationView, plan: PlanView | None) -> str:
-    """Return the summary line for a successful operation.
+    """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
 
-    An operation counts only the changes on the host that received the request, so the total for several hosts
-    comes from `plan`.
+    With several hosts, the number of changes comes from `plan`, because the daemon's progress report counts
+    only the changes on its own host.
     """
     changes = counted(last.total, "change")
     if last.hosts and plan is not None:

@@ -1,4 +1,4 @@
-"""Report the parts of the network that do not work although `apply` configured them successfully."""
+"""Warn about network faults, such as an uplink that is down, after a successful `apply`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MAX_FAULTS: Final = 5
 
 
 def print_faults(client: Client, topology: str) -> None:
-    """Print the faults of a topology and of the hosts on standard error, without changing the exit code."""
+    """Print warnings about the faults of a topology and of the hosts. The exit code is not affected."""
     try:
         faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
     except NotFound:  # Older releases of the daemon do not report the network's health.

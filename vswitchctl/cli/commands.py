@@ -97,12 +97,12 @@ class Commands(Group):
         return self.commands.get(cmd_name)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        # Shell completion parses incomplete command lines. During completion, `acl show` must therefore not
-        # be rewritten to `show acls`.
+        # Do not expand aliases during shell completion, because the command line is still incomplete.
+        # For example, the incomplete command `acl show` must not become `show acls`.
         return super().resolve_command(ctx, args if ctx.resilient_parsing else translate(args, FILES))
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Write the help page with the commands before the global options, which new users need less."""
+        """Write the help page. List the commands before the options, because new users need them first."""
         self.format_usage(ctx, formatter)
         self.format_help_text(ctx, formatter)
         for title, names in SECTIONS.items():
@@ -114,11 +114,10 @@ class Commands(Group):
 
 
 def commands_of(file: str) -> dict[str, Any]:
-    """Return the commands that a file of this package defines, by name and in the order of `--help`."""
+    """Import one CLI module, and return its commands by name, in the order that `--help` lists them."""
     app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
     names = [name for name, command_file in FILES.items() if command_file == file]
-    # A module has `register` if it defines command groups, or commands whose names differ from the names of
-    # their functions.
+    # A module defines `register` if it has subcommands, or if a command is not named after its function.
     if hasattr(module, "register"):
         module.register(app)
     else:

@@ -1,4 +1,4 @@
-"""The `confirm` command and the interactive prompt, which keep a change that was applied with --confirm."""
+"""The `confirm` command and prompt, which cancel the automatic rollback of `apply --confirm`."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def confirm(
 
 
 def _confirm_change(client: Client, name: str) -> GenerationView:
-    """Confirm the pending change of a topology, and return the confirmed generation."""
+    """Cancel the automatic rollback of a topology change, and return the change's history entry."""
     from vswitchctl.model.views.entities import GenerationView
 
     return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView)
@@ -98,7 +98,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
 
 
 def _fetch_topology_if_current(client: Client, operation: OperationView) -> TopologyView | None:
-    """Return the topology if it is still at the operation's generation, and None otherwise."""
+    """Fetch a topology, or return None if it was changed or deleted after the given operation."""
     try:
         view = client.topology(operation.topology).view
     except NotFound:

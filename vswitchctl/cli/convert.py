@@ -21,7 +21,7 @@ class Format(StrEnum):
 
 
 def _format_from_suffix(output: Path | None) -> Format:
-    """Return the format that the suffix of the output file stands for. The default is YAML."""
+    """Choose the output format from the file name extension. The default is YAML."""
     suffix = output.suffix.lower() if output is not None else ""
     return {".json": Format.JSON, ".graphml": Format.GRAPHML}.get(suffix, Format.YAML)
 

@@ -103,7 +103,10 @@ def down(
 
 
 def _run_and_report(work: Callable[[Callable[[str], None], Callable[[str], None]], None], json: bool) -> None:
-    """Run `work`, and print a message for each step. With --json, print all steps as one document."""
+    """Run a function that starts or stops the daemon, and print its progress messages.
+
+    With --json, print all messages at the end as one JSON document.
+    """
     steps: list[str] = []
     messages: list[str] = []
     work(steps.append, messages.append if json else lambda message: print_lines([message]))

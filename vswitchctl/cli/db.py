@@ -1,4 +1,4 @@
-"""The `db` commands, which manage the intent database: its cluster, backups, compaction and schema."""
+"""The `db` commands, which cluster, back up, compact and upgrade the database of topologies."""
 
 from __future__ import annotations
 
@@ -217,9 +217,9 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def _report_other_hosts(ctx: typer.Context) -> None:
-    """Report damaged database members on other hosts, and hosts with different databases (split brain).
+    """Report faulty database servers on remote hosts, and hosts in separate clusters (split brain).
 
-    The function queries the daemon, because only the daemons have this information.
+    This information is available only through the API of the vswitchctl daemon.
     """
     from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain, problem_texts
 

@@ -1,4 +1,6 @@
-"""Check that an older release supports the keys of the stored topologies. See docs/design/package.md.
+"""Check before a package downgrade that the older release supports the stored topologies.
+
+See docs/design/package.md.
 
 Usage: python -m vswitchctl.cli.downgrade_check VERSION
 """
@@ -28,7 +30,7 @@ The script ignores other exit codes, so that a broken installation can still be 
 
 
 def main(version: str) -> int:
-    """Print the keys of stored topologies that `version` does not support, and return the exit code."""
+    """Report the topology settings that the older release `version` lacks, and return the exit code."""
     try:
         config_file.load(os.environ)
         settings = Settings()

@@ -1,4 +1,4 @@
-"""The `flows` command, which describes each OpenFlow flow with its topology object and its hit counters."""
+"""The `flows` command, which lists the OpenFlow flows with their purpose and hit counters."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
-"""The maximum number of omitted flows that are counted, so that `--limit` stays fast on a large switch."""
+"""The cap on the number N in the note 'the output omits N more flows'.
+
+Counting all flows that `--limit` omits would be slow on a large switch.
+"""
 
 
 class Source(StrEnum):
@@ -263,7 +266,7 @@ def _print_by_table(views: Sequence[FlowView]) -> None:
             print_text(title)
             print_table(_COLUMNS, map(_flow_row, members))
         else:
-            # Avoid Rich here, because Rich takes 0.2 ms per line and a bridge may have 100,000 flows.
+            # Print plain text, because the Rich library takes 0.2 ms per line and there may be 100,000 flows.
             print_lines((title, *_plain_lines(members)))
 
 

@@ -1,4 +1,8 @@
-"""The `graph` command, which draws a topology file, or an applied topology with the status of its objects."""
+"""The `graph` command, which draws a diagram of a topology.
+
+The topology comes from a file or from the daemon. For a running topology, the diagram shows each object's
+status.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +88,10 @@ def _format_from_suffix(output: Path | None) -> Picture:
 
 
 def _load_topology(ctx: typer.Context, what: str) -> tuple[Topology, dict[str, str]]:
-    """Return an applied topology with the status of each object, or load the topology from a file."""
+    """Load the topology to draw from a file or from the daemon.
+
+    Return the topology and the status of each of its objects. Objects from a file have no status.
+    """
     path = Path(what)
     if (may_be_file(what) or path.exists()) and not _is_applied(ctx, what):
         return read_document(path).topology, {}
@@ -99,7 +106,7 @@ def _is_applied(ctx: typer.Context, name: str) -> bool:
     try:
         with context.client(ctx) as client:
             return name in applied_names(client)
-    except VswitchctlError:  # A file can be drawn without a daemon.
+    except VswitchctlError:  # Ignore API errors, because drawing a topology file must work without a daemon.
         return False
 
 

@@ -1,4 +1,4 @@
-"""The `history` and `rollback` commands, which list and restore the generations of a topology."""
+"""The `history` and `rollback` commands, which list and restore earlier versions of a topology."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 
 MAX_LISTED = 50
 MAX_COUNTED = 1000
-"""The maximum number of changes that the API returns. The table shows only the last MAX_LISTED changes."""
+"""The number of history entries to request, which is the maximum that the API allows.
+
+The command prints only the newest entries, and reports how many older entries it has omitted.
+"""
 
 NameArgument = Annotated[
     str,
@@ -147,7 +150,10 @@ def rollback(
 
 
 def _previous_generation(name: str, views: tuple[GenerationView, ...]) -> int:
-    """Return the number of the previous generation, skipping generations that destroyed the topology."""
+    """Return the number of the topology's previous version, which is the default rollback target.
+
+    History entries that record the deletion of the topology are skipped.
+    """
     numbers = [view.generation for view in views if view.kind != "destroy" and not view.current]
     if not numbers:
         raise NotFound(
@@ -164,5 +170,5 @@ def _format_summary(view: GenerationView) -> str:
 
 
 def _format_time(view: GenerationView) -> str:
-    """Format the time of a generation in the local time zone."""
+    """Format the timestamp of a history entry in the local time zone."""
     return f"{view.time.astimezone():%Y-%m-%d %H:%M:%S}" if view.time is not None else ""

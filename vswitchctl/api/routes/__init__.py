@@ -1,1 +1,1 @@
-"""The routes of the REST API, with one router in each file."""
+"""The routes of the REST API, with one FastAPI router in each file."""

@@ -20,7 +20,7 @@ router = noun_router("doctor", "/doctor")
 
 
 def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
-    """Compare this host with the other hosts, and return the problems that the comparison reveals."""
+    """Check whether the hosts use separate databases (split brain) or have clock skew."""
     peers, requested_at = peers_of(request), time.time()
     if is_of_one(request):
         return ()
@@ -28,7 +28,7 @@ def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
         stored_hosts = peers.known()
         replies = peers.ask_all(PeerRequest(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
     except VswitchctlError:
-        # The intent database has never been read. Another check already reports that problem.
+        # The list of hosts could not be read from the database, which a separate check reports.
         return ()
     views = (*own_views(host, stored_hosts), *read_others(stored_hosts, replies))
     return tuple(hosts.findings(views, requested_at, time.time()))

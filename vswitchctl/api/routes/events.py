@@ -93,11 +93,14 @@ async def _resume_position(
         ),
     ] = None,
 ) -> int:
-    """Return the sequence number after which the stream resumes, from `after` or Last-Event-ID."""
+    """Return the sequence number of the last event that the client has received.
+
+    The number comes from the query parameter `after`, or else from the Last-Event-ID header.
+    """
     if after is not None or last_event_id is None:
         return after or 0
     journal_id, _, number = last_event_id.partition("-")
-    # An event ID from before a daemon restart is invalid. In that case, send all stored events.
+    # If the client's last event ID is from before a daemon restart, send all stored events.
     return int(number) if journal_id == host.acl_log.journal.life and number.isdecimal() else 0
 
 
@@ -196,9 +199,9 @@ def _read_stored_batches(journal: Journal, chosen: EventFilter, start: int) -> I
 
 
 class _EventNotifier:
-    """Wakes all event streams in one event loop when the journal receives new events.
+    """Notifies the open HTTP event streams when the daemon logs a new event.
 
-    A burst of events causes only one wake-up, and no thread has to wait for events.
+    The streams wait in one asyncio loop, so they block no thread. A burst of events causes only one wake-up.
     """
 
     def __init__(self, journal: Journal) -> None:
@@ -209,9 +212,9 @@ class _EventNotifier:
 
     @property
     def next(self) -> asyncio.Event:
-        """Return an `asyncio.Event` that is set when the journal receives its next entry.
+        """Return an `asyncio.Event` that is set when the daemon's event log gets its next entry.
 
-        Read this property before reading the journal, so that no entry is missed.
+        Read this property before reading the log, so that no entry is missed.
         """
         return self._next
 
@@ -233,7 +236,7 @@ class _EventNotifier:
 
 
 class Bells:
-    """Shares one journal subscription among all event streams of one event loop.
+    """Lets all HTTP event streams in an asyncio loop share one subscription to the event log.
 
     The subscription exists only while at least one stream is open.
     """

@@ -235,9 +235,9 @@ async def flows(
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
-    """Return a plain response for a single chunk, and a streaming response for several chunks.
+    """Return a plain HTTP response if the body has one chunk, and a streaming response otherwise.
 
-    Streaming is more expensive, because it needs a thread for each chunk and a compressor of 260 kB.
+    Streaming is more expensive: it needs a thread for each chunk, and 260 kB of memory for compression.
     """
     first = list(islice(parts, 2))
     if len(first) < 2:

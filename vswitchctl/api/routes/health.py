@@ -66,7 +66,7 @@ async def status(request: Request, host: HostDep, waiting: WaitingDep) -> Status
 def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     stored_hosts: Mapping[str, StoredHost] = {}
     intent: Intent = {}
-    # If the intent database has never been read, the `doctor` checks below report the problem.
+    # Ignore an unreachable database here, because the diagnostic checks below report it.
     with suppress(Unreachable):
         stored_hosts, intent = peers.known(), host.store.read()
     peer_names = stored_hosts.keys() - {host.name} if all_hosts else set()
@@ -81,8 +81,7 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     else:
         intent = {name: stored for name, stored in intent.items() if stored.concerns(host.name)}
 
-    # Skip the `doctor` checks on hosts that are down or whose switch is down. The checks would only confirm
-    # the outage after long timeouts.
+    # Do not diagnose a host if the host or its switch is down, because the checks would only time out slowly.
     stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
     findings = _diagnose(host, peers, stored_hosts, {host.name, *peer_names} - stopped)
     parts = [*host.inventory.parts(), *_parse_successful_replies(part_replies, PartView)] if intent else []
@@ -106,7 +105,7 @@ def _health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthVi
 def _diagnose(
     host: Host, peers: Peers, known: Mapping[str, StoredHost], hosts: set[str]
 ) -> list[FindingView]:
-    """Run the `doctor` checks on the given hosts, and compare the hosts' databases and clocks."""
+    """Run the checks of `vswitchctl doctor` on the hosts, and look for split brain and clock skew."""
     peer_names = hosts - {host.name}
     asked_at = time.time()
     doctor_replies, host_replies = (
@@ -143,7 +142,10 @@ def _query_peers(
 
 
 def _parse_successful_replies(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
-    """Yield the items in the hosts' replies. Skip failed hosts, which the health check reports."""
+    """Parse the lists that remote hosts returned, and yield their items.
+
+    Failed requests are ignored, because the health check already reports hosts that do not reply.
+    """
     for reply in replies.values():
         with suppress(VswitchctlError):
             yield from parsed(reply, view)

@@ -1,4 +1,4 @@
-"""API routes that list and read the earlier generations of a topology, and roll it back."""
+"""API routes that list, read and restore the earlier versions (generations) of a topology."""
 
 from __future__ import annotations
 

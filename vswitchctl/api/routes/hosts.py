@@ -42,7 +42,7 @@ def _query_other_hosts(
 
 
 def read_others(known: StoredHosts, replies: Mapping[str, Future[Reply]]) -> tuple[HostView, ...]:
-    """Return the state that each other host reports, or its last known state if it does not reply."""
+    """Return the state of each remote host. If a host does not reply, use its last known state."""
     parts = {host: outcome(partial(parsed, reply, HostView)) for host, reply in replies.items()}
     return tuple(
         view
@@ -52,7 +52,7 @@ def read_others(known: StoredHosts, replies: Mapping[str, Future[Reply]]) -> tup
 
 
 def _never_connected_hosts(host: Host, known: Set[str]) -> Iterator[HostView]:
-    """Yield the hosts that a topology uses but that have never connected to the intent database."""
+    """Yield the hosts that are named in a topology but have never connected to the shared database."""
     topologies_by_host: dict[str, list[str]] = {}
     for view in host.inventory.topologies():
         for name in host.inventory.stored(view.name).hosts - known:
@@ -88,9 +88,9 @@ def own_views(host: Host, known: StoredHosts) -> list[HostView]:
 
 
 def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
-    """Mark hosts as failed if they use different intent databases (split brain).
+    """Mark hosts as failed if they do not all use the same database cluster (split brain).
 
-    This failure overrides the status that each host reports for itself.
+    The failed status overrides the status that each host reports for itself.
     """
     hosts_by_database = group_hosts_by_cluster({view.name: (view.database, view.address) for view in views})
     for view in views:

@@ -72,7 +72,7 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 @access(tenants=True)
 def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    # The parameter is named `scope` because the name `tenant` would replace the automatic `?tenant=` filter.
+    # Do not rename `scope` to `tenant`, because that name would disable the API's `?tenant=` filter.
     if scope:
         return scope.routers(everywhere=everywhere)
     return host.inventory.list_with_status(router_views, everywhere=everywhere)
@@ -152,11 +152,14 @@ SECTION_TYPES: Final[dict[str, tuple[str, Any]]] = {
     "acls": ("ACL", tuple[Rule, ...]),
     "routers": ("router", Router),
 }
-"""For each section of a topology, the display name and the model of an object in that section."""
+"""Maps a section of the topology file, such as `acls`, to its noun for messages and its data type."""
 
 
 def _add_route(section: str, noun: str, model: Any) -> None:
-    """Register a GET route that returns one object of a topology section, without default values."""
+    """Register a GET route for one object of a topology, such as a network or an ACL.
+
+    The reply omits fields that have their default value.
+    """
     text = TypeAdapter(model).dump_json
 
     @access(tenants=True)

@@ -28,7 +28,7 @@ NDJSON = "application/x-ndjson"
 
 
 def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
-    """Return the OpenAPI description of an NDJSON reply whose lines are instances of `view`."""
+    """Return the OpenAPI description of a progress stream with one JSON object per line."""
     schema = {"$ref": f"#/components/schemas/{view.__name__}"}
     description = f"A stream of progress reports, with one {view.__name__} object per line."
     return {200: {"description": description, "content": {NDJSON: {"schema": schema}}, "model": view}}

@@ -19,10 +19,10 @@ MAX_TOP_WINDOW = 60.0
 """The maximum duration of a traffic measurement in seconds."""
 
 router = noun_router("metrics")
-"""The router for the metrics routes under `/api/v1`."""
+"""The FastAPI router for the traffic statistics under `/api/v1`."""
 
 scrape = noun_router("metrics", below="")
-"""The router for `/metrics`, which is the path that Prometheus scrapes by default."""
+"""The FastAPI router for `/metrics`, which is the path that Prometheus scrapes by default."""
 
 
 class ApiMetrics:

@@ -21,9 +21,9 @@ from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import ClusterOperations
 
 HEARTBEAT_INTERVAL = 5.0
-"""The number of seconds after which a progress stream repeats an unchanged operation.
+"""The number of idle seconds after which a progress stream repeats its last line as a heartbeat.
 
-The repetition lets the client and the server detect a lost connection. This value also limits how long a
+The heartbeat lets the client and the server detect a lost connection. The interval also limits how long a
 thread keeps waiting after its client has disconnected.
 """
 
@@ -109,9 +109,9 @@ async def wait_for_end(
 async def _wait_for_local_end(
     operations: ClusterOperations, operation_id: str, seconds: float
 ) -> OperationView:
-    """Wait in the event loop for the end of an operation that runs only on this host.
+    """Wait asynchronously for the end of an operation that runs only on this host.
 
-    A waiting thread would wake up at each step of the operation and slow down the reconcile pass.
+    No thread is used, because a waiting thread would wake up at each step and slow the operation down.
     """
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
 

@@ -1,6 +1,7 @@
 """API routes that create, replace or remove one ACL or group of a running topology.
 
-The daemon validates, stores, compiles and installs only the changed part of the topology.
+A group is a named set of endpoints or addresses for use in ACL rules. The daemon processes only the changed
+ACL or group, and not the whole topology.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from vswitchctl.model.views.operations import OperationView
 router = noun_router("acls", "/topologies/{topology}")
 
 MAX_LINES_LENGTH = 16 * 1024
-"""The maximum length of the `lines` parameter, which lists the line number of each ACL rule.
+"""The maximum length of the query parameter that lists the line number of each ACL rule.
 
-An ACL with 1,000 rules in a file of a million lines needs half of this length.
+The limit is generous: 1,000 rules in a file of a million lines need only about 8 kB.
 """
 
 LinesText = Annotated[
@@ -79,9 +80,10 @@ async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
 
 
 def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
-    """Parse the comma-separated line numbers of an ACL's rules.
+    """Parse a list such as '31,32,35', which gives the line of each ACL rule in the topology file.
 
-    Raise UserError if the count differs from the number of rules, or if `source` has no file name.
+    Raise UserError unless the list has one number per rule and `source` names the file. An empty list is
+    always accepted.
     """
     lines = tuple(map(int, text.split(","))) if text else ()
     if lines and len(lines) != rules:
@@ -112,7 +114,7 @@ async def _apply_policy_change(write: Write, topology: str, change: PolicyChange
 
 
 def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> OperationView:
-    """Create an ACL or a group. Raise Outdated if the object already exists."""
+    """Create an ACL or a group. If it already exists, raise Outdated (HTTP status 412)."""
     host = write.host
     while True:
         stored = host.inventory.stored(topology)
@@ -127,5 +129,4 @@ def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> 
         except Outdated:
             if expected != stored.generation:
                 raise
-            # Another request changed the topology at the same time. Try again, because that request may have
-            # changed an unrelated object.
+            # Retry after a concurrent change to the topology, which may have affected an unrelated object.

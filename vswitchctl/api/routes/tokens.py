@@ -1,4 +1,7 @@
-"""API routes that create, list and revoke tokens. Only the creation reply contains the secret."""
+"""API routes that create, list and revoke tokens.
+
+The secret of a token is returned only once, when the token is created.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The client of the daemon's REST API, which all commands use.
 
-Each method imports its own reply models (views), because importing all models would slow the start of every
-command.
+Each method imports only the pydantic models that it needs, because importing all models would slow the start
+of every command.
 """
 
 from __future__ import annotations
@@ -48,9 +48,10 @@ def quote_name(name: str) -> str:
 
 
 class Client(Transport):
-    """An API client with methods for the requests that have several steps or that several commands use.
+    """The REST API client that the CLI commands use to talk to the daemon.
 
-    For any other request, a command calls the inherited method `one`, `list`, `send` or `stream`.
+    Shared requests and multi-step requests have their own methods here. Commands send simple requests with
+    the generic methods of the base class `Transport`.
     """
 
     def __init__(
@@ -61,10 +62,10 @@ class Client(Transport):
         *,
         validate: bool = True,
     ) -> None:
-        """Create a client. `Transport` describes the arguments `daemon`, `host` and `missing`.
+        """Create an API client for a local or remote daemon.
 
-        If `validate` is false, the client returns operations, plans and faults as `JsonObject` and does not
-        import pydantic. The caller may then use only the JSON fields of these replies.
+        Set `validate` to false to avoid the slow import of pydantic. Progress reports, plans and faults are
+        then plain JSON objects, which lack the methods of the pydantic models.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -105,11 +106,11 @@ class Client(Transport):
         wait: float | None = None,
         confirm: int | None = None,
     ) -> OperationView:
-        """Start applying a topology, and return the operation.
+        """Ask the daemon to apply a topology, and return the state of the resulting operation.
 
-        `name` is the topology's name from the plan, and is needed only if `document` is a YAML file. `wait`
-        is the number of seconds to wait for the operation, for callers that show no progress. `confirm` is
-        the number of seconds after which the daemon rolls back an unconfirmed change.
+        - `name` is the topology's name. It is needed only if `document` is an unparsed YAML file.
+        - `wait` is the maximum number of seconds to wait for the operation to finish.
+        - `confirm` is the number of seconds after which the daemon rolls back an unconfirmed change.
         """
         name = name if isinstance(document, YamlFile) else document.topology.name
         path = f"/topologies/{quote_name(name)}"
@@ -118,10 +119,10 @@ class Client(Transport):
     def _write(
         self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
     ) -> OperationView:
-        """Start an operation, and wait at most `wait` seconds for it to finish.
+        """Send a request that changes a topology, and wait at most `wait` seconds for the result.
 
-        The API limits how long a write request may wait. To wait longer, this method follows the events of
-        the operation. It raises ApplyError if the operation fails.
+        The API limits how long one request may wait. To wait longer, this method reads the progress stream of
+        the change. Raise ApplyError if the change fails.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
@@ -217,21 +218,21 @@ class Client(Transport):
             return self._write("DELETE", path, None, None, expected=expected_generation)
 
     def history(self, name: str) -> tuple[GenerationView, ...]:
-        """Return the stored generations of an applied or destroyed topology, oldest first."""
+        """Return the version history of a topology, oldest first. The topology may have been destroyed."""
         from vswitchctl.model.views.entities import GenerationView
 
         with self._suggest_topology(name):
             return self.list(f"/topologies/{quote_name(name)}/history", GenerationView)
 
     def changes(self, latest: int | None = None) -> tuple[GenerationView, ...]:
-        """Return the latest generations of all applied and destroyed topologies, oldest first."""
+        """Return the latest history entries of all topologies, including destroyed ones, oldest first."""
         from vswitchctl.model.views.entities import GenerationView
 
         views = self.list("/topologies:history", GenerationView, latest=latest)
         return tuple(sorted(views, key=lambda view: view.time.timestamp() if view.time else 0.0))
 
     def generation(self, name: str, number: int) -> TopologyDocument:
-        """Return the topology document that was stored as the given generation."""
+        """Return one version of a topology from its history."""
         from vswitchctl.model.views.topology import TopologyDocument
 
         return self.one("GET", f"/topologies/{quote_name(name)}/history/{number}", TopologyDocument)
@@ -288,7 +289,7 @@ class Client(Transport):
         return self.list("/hosts", HostView)
 
     def faults(self) -> tuple[HealthView, ...]:
-        """Return the parts of the network that do not work."""
+        """Return the faulty network components, such as hosts, switches or uplinks that are down."""
         if not self._validate:
             content = self.send("GET", "/health", None, {"faults": "true"})
             return tuple(json.loads(content, object_hook=JsonObject))
@@ -297,10 +298,9 @@ class Client(Transport):
         return self.list("/health", HealthView, faults="true")
 
     def health_if_known(self) -> tuple[HealthView, ...]:
-        """Return the health of all parts of the network, or nothing if the daemon is too old to report it.
+        """Return the health of all network components, or nothing if the daemon is too old to report it.
 
-        This request does not record unreachable hosts, because the caller's main request already reports
-        them.
+        Unreachable hosts cause no warning here, because the calling command already reports them.
         """
         from vswitchctl.model.views.health import HealthView
 
@@ -313,7 +313,10 @@ class Client(Transport):
             self._missing = missing_hosts
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
-        """Verify a topology, and yield progress reports. The last report contains the result."""
+        """Verify which endpoints of a topology can reach each other, and yield progress reports.
+
+        The last report contains the result.
+        """
         from vswitchctl.model.views.verify import VerifyProgress
 
         path = f"/topologies/{quote_name(request.topology)}:verify"

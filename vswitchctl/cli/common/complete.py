@@ -30,7 +30,7 @@ Completer = Callable[[typer.Context, str], list[str]]
 
 @contextlib.contextmanager
 def _open_client(ctx: typer.Context) -> Iterator[Client]:
-    """Yield a client of the daemon that the incomplete command line selects."""
+    """Yield an API client for shell completion, using any --socket or --url option typed so far."""
     from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
 
@@ -59,7 +59,11 @@ def completing(
     names: Callable[[Document], Iterable[str]],
     documents: Callable[[Client], Iterable[Document]] = _fetch_topologies,
 ) -> Completer:
-    """Create a completion callback. `names` extracts the candidate names from one JSON document."""
+    """Create a shell completion callback that suggests names fetched from the daemon.
+
+    `documents` fetches JSON documents, by default the topologies. `names` extracts the suggestions from each
+    document.
+    """
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
         from vswitchctl.errors import VswitchctlError
@@ -74,9 +78,8 @@ def completing(
                     matches.update(name for name in names(document) if name.startswith(incomplete))
 
         with contextlib.suppress(*failures):
-            # The requests run in a thread, because socket timeouts limit neither the DNS lookup nor the total
-            # time of several requests. The timeout starts after the imports, which can take seconds on a busy
-            # host.
+            # Run the requests in a thread, so that one timeout covers the DNS lookup and all requests.
+            # The timeout starts after the Python imports, which can take seconds on a busy host.
             thread = Thread(target=ask, args=(daemon.enter_context(_open_client(ctx)),), daemon=True)
             thread.start()
             thread.join(SECONDS)

@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 
 @dataclass
 class Invocation:
-    """The global options and the state of one run of the command line.
+    """The global options and the state of one `vswitchctl` command.
 
-    `socket` is the value of --socket. If `json` is true, the command prints its result and its errors as
-    JSON. `url`, `token_file` and `ca_file` select a remote daemon instead of the socket. `host` is the host
-    to query, or None for all hosts. `missing` maps each host that did not reply to the reason.
+    - `url`, `token_file` and `ca_file` are used to connect to a remote daemon instead of the local socket.
+    - `host` is the host to query, or None for all hosts.
+    - `missing` collects an error message for each host that did not reply.
     """
 
     socket: Path | None = None
@@ -90,8 +90,7 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
     """Load the settings. Raise UserError if a setting is invalid.
 
     The order of precedence is: command-line options, VSWITCHCTL_* environment variables, the configuration
-    file, and the defaults. `given` maps setting names to the values of the command's options. None values are
-    ignored.
+    file, and the defaults. Pass the command-line options as keyword arguments, with None for an unset option.
     """
     from pydantic import ValidationError
 
@@ -135,7 +134,7 @@ FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
-"""The settings that accept any text. If only these settings are used, the client skips validation."""
+"""The settings that accept any text, so the CLI need not import pydantic to validate them."""
 
 
 def _socket_without_validation(asked: Invocation) -> Path | None:

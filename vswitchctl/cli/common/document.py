@@ -1,4 +1,7 @@
-"""Load topology files to send to the daemon. Only the client executes Python files, never the daemon."""
+"""Load topology files to send to the daemon.
+
+A topology can be written as a Python script. Only the CLI executes the script, never the daemon.
+"""
 
 from __future__ import annotations
 
@@ -37,11 +40,11 @@ def load_file(file: Path) -> Document:
 def plan_file(
     client: Client, file: Path, *, flows: bool = False, impact: bool = False
 ) -> tuple[TopologyDocument | YamlFile, PlanView]:
-    """Return the document to apply and its plan. Print warnings on standard error.
+    """Ask the daemon what applying a topology file would change. Return the topology and that plan.
 
-    A YAML file is sent unparsed, because the daemon knows the previous version and parses only the edited
-    parts. If the daemon is unreachable or too old, the client parses the file, so that the user still sees
-    the file's errors.
+    Warnings are printed on standard error. A YAML file is sent unparsed, because the daemon knows the
+    previous version and parses only the edits. If the daemon is unreachable or too old, the CLI parses the
+    file, so that the user still sees the file's errors.
     """
     if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
         with suppress(OSError):

@@ -14,10 +14,10 @@ from vswitchctl.control_characters import escape_line
 
 
 class EscapingConsole(Console):
-    """A console that escapes control characters before the layout, so that columns stay aligned.
+    """A Rich console that escapes control characters in the text that it prints.
 
-    Rich adds its own colours and cursor movements after the layout, so they are not escaped. Newlines in a
-    text are escaped. To print several lines, use `rich.console.Group`.
+    Text is escaped before Rich measures it, so that table columns stay aligned. Rich's own colour and cursor
+    codes are not escaped. Newlines are escaped, so use `rich.console.Group` to print several lines.
     """
 
     def render_str(self, text: str, **options: Any) -> Text:
@@ -27,7 +27,7 @@ class EscapingConsole(Console):
         if isinstance(renderable, Text):
             _escape_in_place(renderable)
         elif isinstance(renderable, Table):
-            # Escape the cells now, because a table measures its cells before it renders them.
+            # Escape control characters in the cells now, before Rich computes the column widths.
             for column in renderable.columns:
                 for cell in column.cells:
                     if isinstance(cell, Text):
@@ -36,7 +36,7 @@ class EscapingConsole(Console):
 
 
 def _escape_in_place(text: Text) -> None:
-    """Escape a text, and move its styles along with the characters that they belong to."""
+    """Escape the control characters in a Rich text, and keep each colour on the same characters."""
     original = text.plain
     escaped = escape_line(original)
     if escaped != original:

@@ -43,7 +43,8 @@ class UnixConnection(HTTPConnection):
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
-        # With Python's own timeout, connect(2) would fail at once while the daemon's accept queue is full.
+        # Set SO_SNDTIMEO, so that connect(2) waits if the daemon's accept queue is full.
+        # With Python's settimeout(), a full accept queue would make connect(2) fail immediately.
         timeval = struct.pack("ll", max(1, int(self.timeout or 0)), 0)
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)
         try:
@@ -53,7 +54,11 @@ class UnixConnection(HTTPConnection):
 
 
 class Response:
-    """An HTTP response. Reading its body raises TimeoutError, or ConnectionError if the body is truncated."""
+    """An HTTP response from the daemon.
+
+    Reading the body raises TimeoutError if the daemon stops sending, and ConnectionError if the body is
+    truncated.
+    """
 
     def __init__(self, response: HTTPResponse) -> None:
         self.status_code = response.status
@@ -82,7 +87,8 @@ class Response:
 
     def _read_chunks(self) -> Iterator[bytes]:
         is_gzip = self.headers.get("Content-Encoding") == "gzip"
-        decompressor = zlib.decompressobj(16 + zlib.MAX_WBITS)  # Adding 16 selects the gzip format.
+        # Adding 16 to the window size makes zlib expect the gzip format.
+        decompressor = zlib.decompressobj(16 + zlib.MAX_WBITS)
         with _report_failures_as(ConnectionError):
             while chunk := self._response.read1(READ_SIZE):
                 yield decompressor.decompress(chunk) if is_gzip else chunk
@@ -115,9 +121,10 @@ class Connections:
     def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, timeout: float
     ) -> Iterator[Response]:
-        """Send a request once, and yield the response. Raise ConnectError, ConnectionError or TimeoutError.
+        """Send an HTTP request without retrying, and yield the response.
 
-        `timeout` limits each wait for the daemon, and not the duration of the whole response.
+        `timeout` applies to each socket operation, and not to the whole response. A failure raises
+        ConnectError, ConnectionError or TimeoutError.
         """
         with ExitStack() as cleanup:
             with _report_failures_as(ConnectError):
@@ -127,7 +134,7 @@ class Connections:
                 if connection.sock is None:
                     connection.connect()
                 connection.sock.settimeout(timeout)
-            # The daemon may refuse a request before it has read the body. Its response then gives the reason.
+            # Ignore send errors, because the daemon may reply with an error before it reads the whole body.
             with suppress(ConnectionError), _report_failures_as(ConnectionError):
                 connection.request(method, target, body or None, {**self._headers, **headers})
             with _report_failures_as(ConnectionError):
@@ -152,9 +159,10 @@ class Connections:
         return None
 
     def _check_framing(self, response: HTTPResponse) -> None:
-        """Detect truncated headers, which http.client mistakes for a response with an empty body.
+        """Detect truncated HTTP headers, which http.client mistakes for a response with an empty body.
 
-        The daemon always sends a length or chunks. Only a reverse proxy may end a body by closing instead.
+        The daemon always sends Content-Length or uses chunked encoding. Only a reverse proxy may mark the end
+        of a body by closing the connection.
         """
         if response.length is None and not response.chunked:
             with _report_failures_as(ConnectionError):
@@ -164,7 +172,7 @@ class Connections:
 
 @contextmanager
 def _report_failures_as(error_class: type[ConnectionError]) -> Iterator[None]:
-    """Convert all errors of the socket, TLS and HTTP to one class, except for timeouts."""
+    """Re-raise socket, TLS and HTTP errors as `error_class`. Timeouts pass through unchanged."""
     try:
         yield
     except TimeoutError:

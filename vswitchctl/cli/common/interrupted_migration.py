@@ -11,22 +11,25 @@ from types import FrameType
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 
 ABORT_RETRY_INTERVAL = 0.5
-"""The number of seconds between abort requests. The first request may arrive before the migration starts."""
+"""The number of seconds between repeated requests to abort a migration.
+
+The request is repeated because the first attempt may arrive before the migration has started.
+"""
 
 
 @contextmanager
 def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
-    """Handle the first Ctrl-C by calling `end` repeatedly in a background thread.
+    """Make Ctrl-C abort the running VM migration instead of ending the command at once.
 
-    After the first Ctrl-C, a UserError in the block is raised as Aborted. A second Ctrl-C interrupts the
-    command as usual.
+    The callback `end` sends the abort request, and a background thread calls it repeatedly. After Ctrl-C, a
+    UserError in the `with` block is re-raised as Aborted. A second Ctrl-C interrupts the command as usual.
     """
     finished = threading.Event()
 
     def tell() -> None:
         while not finished.is_set():
-            # The abort request fails if the migration has ended or the daemon has stopped. The command itself
-            # reports both cases.
+            # The abort request fails if the migration has ended or the daemon has stopped.
+            # Ignore a failed abort request, because the main thread reports the outcome of the migration.
             with suppress(VswitchctlError):
                 end()
             finished.wait(ABORT_RETRY_INTERVAL)

@@ -1,4 +1,4 @@
-"""The subcommand `list` of the groups `acl`, `group`, `node` and `host`, which runs `show`."""
+"""The commands `acl list`, `group list`, `node list` and `host list`, which are aliases of `show`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.errors import UserError
 
 
 def add_list_command(group: typer.Typer, noun: str, description: str) -> None:
-    """Add a subcommand `list` to the group. The subcommand runs `vswitchctl show NOUN`."""
+    """Add a `list` subcommand as an alias of `show`. For example, `acl list` runs `show acls`."""
 
     @group.command("list", help=f"List {description}. This command is the same as `vswitchctl show {noun}`.")
     def list_objects(

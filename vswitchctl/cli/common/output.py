@@ -1,7 +1,7 @@
-"""Output of results and errors: tables on a terminal, plain text in a pipe, one document for --json.
+"""Print results and errors as tables on a terminal, as plain text in a pipe, or as JSON.
 
-All output of the command line goes through this module, which escapes control characters. A newline inside
-a text is escaped too, so that no name can forge a line. Use `print_lines` for several lines.
+All CLI output goes through this module, which escapes control characters. Newlines are escaped too, so that a
+malicious object name cannot insert a fake line of output. Use `print_lines` to print several lines.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def is_plain(stream: TextIO) -> bool:
 
 
 def print_text(text: str) -> None:
-    """Print one line with control characters escaped. A line of JSON keeps its meaning."""
+    """Print one line with control characters escaped. The escaping does not corrupt JSON."""
     sys.stdout.write(f"{escape_line(text)}\n")
 
 
@@ -75,16 +75,16 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
 
 
 def print_document(text: str, *, markup: bool = False) -> None:
-    """Print a document with its own line breaks, such as JSON, YAML or a help page.
+    """Print multi-line text, such as JSON, YAML or a help page, and keep its line breaks.
 
-    Set `markup` for XML and DOT, which have another way to escape a character.
+    Set `markup` for XML and Graphviz DOT, so that control characters are escaped in the form `&#13;`.
     """
     escaped = escape_markup(text) if markup else escape_document(text)
     sys.stdout.write(escaped if escaped.endswith("\n") else escaped + "\n")
 
 
 def write_binary(data: bytes) -> None:
-    """Write an image or an archive to standard output. The caller must refuse to do this on a terminal."""
+    """Write binary data to standard output. The caller must check that the output is not a terminal."""
     sys.stdout.buffer.write(data)
 
 
@@ -102,7 +102,7 @@ def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict
 
 
 def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bool:
-    """Ask the user a question. With `abort`, a "no" raises typer.Abort."""
+    """Ask the user a yes/no question. If `abort` is true, answering no raises typer.Abort."""
     import typer
 
     return typer.confirm(escape_line(question), err=err, abort=abort)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 FILE_SUFFIXES: Final = (".yaml", ".yml", ".json", ".graphml", ".py")
 
 NAME_LINE: Final = re.compile(r"""^name:[ \t]+(["']?)([\w.-]+)\1[ \t]*(?:[ \t]#.*)?\r?$""", re.MULTILINE)
-"""Matches the top-level key `name` in a YAML file that cannot be parsed."""
+"""A pattern that finds the `name:` line of a topology file, as a fallback if the YAML is invalid."""
 
 
 def may_be_file(text: str) -> bool:
@@ -31,12 +31,12 @@ def is_file(text: str) -> bool:
 
 
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
-    """Return the name of the topology that `text` stands for.
+    """Return the topology name for a command-line argument that is either a name or a file path.
 
-    If `text` names both an applied topology and a file, the function selects the topology. If `text` cannot
-    be a file, the function returns it without asking the daemon. Set `destroyed` to accept a destroyed
-    topology that still has a history. The function raises NotFound if the file is missing, or if the file's
-    topology is not applied.
+    If the argument could be both, it is treated as a name. The daemon is queried only if the argument could
+    be a path. Raise NotFound if the file is missing or its topology is not applied.
+
+    Set `destroyed` to accept a destroyed topology that still has a history.
     """
     if not may_be_file(text):
         return text
@@ -69,7 +69,7 @@ def applied_names(client: Client) -> list[str]:
 
 
 def has_history(client: Client, name: str) -> bool:
-    """Return whether the daemon has generations of the topology, which may have been destroyed."""
+    """Return whether the daemon stores a version history for an existing or destroyed topology."""
     if "/" in name:
         return False
     try:
@@ -79,7 +79,7 @@ def has_history(client: Client, name: str) -> bool:
 
 
 def name_in_file(file: Path) -> str:
-    """Return the name of the topology in a file. A YAML or JSON file may have errors in its other keys."""
+    """Read the topology's name from a file. Errors elsewhere in a YAML or JSON file are ignored."""
     from vswitchctl.cli.common.document import load_file
     from vswitchctl.topology.load import FORMATS, load_text, place_of_file, read_text
     from vswitchctl.topology.loading.marked_data import Source
@@ -89,7 +89,8 @@ def name_in_file(file: Path) -> str:
         return load_file(file).require().name
     content = read_text(file, source, FORMATS)
     if content is None:
-        return load_file(file).require().name  # This call reports why the file cannot be read.
+        # Loading the unreadable file raises an error that explains the cause to the user.
+        return load_file(file).require().name
     text, file_format = content
     name = None if file_format == "graphml" else _declared_name(text, file_format == "json")
     if name is not None:

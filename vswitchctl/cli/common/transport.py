@@ -36,12 +36,13 @@ An idle stream does not time out, because the daemon repeats the last line every
 """
 
 RETRY_TIMEOUT: Final = 60.0
-"""The number of seconds for which a request is repeated while the daemon's rate limit refuses it."""
+"""The maximum number of seconds to keep retrying after HTTP 429 (Too Many Requests)."""
 
 MIN_BYTES_PER_SECOND: Final = 50_000
-"""The lowest rate at which a busy daemon checks and stores a topology, used to extend the request timeout.
+"""The assumed worst-case speed at which the daemon processes an uploaded topology.
 
-A topology with 10,000 endpoints has a size of 3 MB.
+The client uses this speed to give large uploads a longer timeout. For example, a topology with 10,000
+endpoints has 3 MB and gets 60 extra seconds.
 """
 
 EMPTY: Final[Mapping[str, Any]] = {}
@@ -50,17 +51,17 @@ V = TypeVar("V", bound="BaseModel")
 
 
 class YamlFile(NamedTuple):
-    """A topology file that the daemon parses. The daemon uses `name` in errors and warnings."""
+    """An unparsed YAML topology file to send to the daemon, with the file name for error messages."""
 
     name: str
     content: bytes
 
 
 class Transport:
-    """A sender of generic HTTP requests to the daemon.
+    """Sends HTTP requests to the daemon's REST API.
 
-    A failed request raises the daemon's error, or Unreachable. A query parameter with the value None is not
-    sent.
+    An error reply is raised as an exception. If the daemon does not reply, Unreachable is raised. Query
+    parameters with the value None are omitted.
     """
 
     def __init__(
@@ -68,8 +69,8 @@ class Transport:
     ) -> None:
         """Prepare to send requests to a Unix socket or to a remote daemon.
 
-        If `host` is given, the daemon forwards the requests to that host. If a reply lacks the data of an
-        unreachable host, the host and the reason are added to `missing`.
+        If `host` is given, the daemon forwards the requests to that host. The dictionary `missing` collects
+        an error message for each host that the daemon could not reach.
         """
         self._daemon = daemon
         self._missing = missing
@@ -92,7 +93,7 @@ class Transport:
         content: bytes = b"",
         timeout: float = REPLY_TIMEOUT,
     ) -> Iterator[Response]:
-        """Send a request, and yield its successful response before the body has been read."""
+        """Send an HTTP request, and yield the response with its body unread. Raise on an error reply."""
         target = _build_target(path, {"host": self._host, **query})
         deadline = time.monotonic() + RETRY_TIMEOUT
         try:
@@ -129,9 +130,10 @@ class Transport:
         body: BaseModel | YamlFile | None = None,
         query: Mapping[str, Any] = EMPTY,
     ) -> bytes:
-        """Send a request, and return the body of the reply.
+        """Send an HTTP request, and return the body of the reply.
 
-        The query parameter `expected` is the expected generation, and is sent as a precondition header.
+        `query['expected']` can give the version number that the topology must have. That number is sent as an
+        HTTP precondition, such as If-Match, and not in the URL.
         """
         parameters = {name: value for name, value in query.items() if value is not None}
         headers = _precondition_headers(parameters.pop("expected", None))
@@ -148,17 +150,17 @@ class Transport:
             return response.content
 
     def get_json(self, path: str, /, **query: Any) -> Any:
-        """Return the reply as plain JSON data."""
+        """Send a GET request, and return the decoded JSON reply without validating it."""
         return json.loads(self.send("GET", path, None, query))
 
     def one(
         self, method: str, path: str, kind: type[V], body: BaseModel | YamlFile | None = None, /, **query: Any
     ) -> V:
-        """Send a request, and parse the reply as one object of the model `kind`."""
+        """Send a request, and parse the JSON reply with the given pydantic model."""
         return self._parse(self.send(method, path, body, query), kind)
 
     def list(self, path: str, kind: type[V], /, **query: Any) -> tuple[V, ...]:
-        """Send a GET request, and parse the reply as a list of objects of the model `kind`."""
+        """Send a GET request for a list, and parse each item with the given pydantic model."""
         from pydantic import TypeAdapter, ValidationError
 
         content = self.send("GET", path, None, query)
@@ -170,7 +172,7 @@ class Transport:
     def stream(
         self, method: str, path: str, kind: type[V], body: BaseModel | None = None, /, **query: Any
     ) -> Iterator[V]:
-        """Send a request, and yield each line of the reply as a `kind` object as soon as the line arrives."""
+        """Send a request, and yield one parsed object for each line of the streamed reply."""
         for line in self._stream_lines(method, path, body, query):
             yield self._parse(line, kind)
 
@@ -183,9 +185,9 @@ class Transport:
             yield from filter(None, response.iter_lines())
 
     def _parse(self, content: bytes | str, kind: type[V]) -> V:
-        """Parse JSON as a `kind` object.
+        """Parse a JSON reply with the given pydantic model.
 
-        A stream may end with an error report instead of an object. In that case, raise the reported error.
+        If the JSON is an error report, as the last line of a stream can be, raise the reported error.
         """
         from pydantic import ValidationError
 
@@ -259,9 +261,9 @@ def _build_target(path: str, query: Mapping[str, Any]) -> str:
 
 
 def _precondition_headers(generation: int | None) -> dict[str, str]:
-    """Return the headers that make a write fail unless the topology is at the given generation.
+    """Return the HTTP headers that make a write fail unless the topology has the expected version.
 
-    Generation 0 means that the topology must not exist yet.
+    `generation` is the expected version number. The value 0 means that the topology must not exist yet.
     """
     if generation is None:
         return {}
@@ -269,14 +271,14 @@ def _precondition_headers(generation: int | None) -> dict[str, str]:
 
 
 def _retry_delay(response: Response, deadline: float) -> float | None:
-    """Return the seconds to wait before the request is repeated, or None if the response is final.
+    """Return the seconds to wait before retrying a rate-limited request, or None for no retry.
 
-    The daemon applies its rate limit (RFC 6585 section 4) before it reads a request, so a retry is safe.
+    A retry is safe, because the daemon sends status 429 (RFC 6585 section 4) before it processes the request.
     """
     retry_after = response.headers.get("Retry-After", "")
     if response.status_code != HTTPStatus.TOO_MANY_REQUESTS or not retry_after.isdecimal():
         return None
-    # Without jitter, clients that were refused together would retry together.
+    # Add random jitter, so that rate-limited clients do not all retry at the same moment.
     delay = int(retry_after) + random.random()  # noqa: S311
     return None if time.monotonic() + delay > deadline else delay
 

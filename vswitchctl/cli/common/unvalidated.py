@@ -1,4 +1,4 @@
-"""Read replies without pydantic, for the commands that would spend most of their time importing it."""
+"""Parse the daemon's replies without pydantic, whose import would dominate a short command's run time."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Any, Final
 PLAN_FIELDS: Final = frozenset(
     {"topology", "generation", "changes", "flows", "warnings", "foreign", "addresses", "findings"}
 )
-"""The fields of `PlanView` that an apply requires."""
+"""The JSON fields that the `apply` command needs in the daemon's reply to a plan request."""
 
 OPERATION_FIELDS: Final = frozenset(
     {"id", "topology", "kind", "generation", "state", "step", "done", "total", "errors", "seconds", "hosts"}
 )
-"""The fields of `OperationView` that an apply requires."""
+"""The JSON fields that the `apply` command needs in a progress report from the daemon."""
 
 
 class JsonObject(dict[str, Any]):
-    """A JSON object that replaces a pydantic model. It has the model's fields, but none of its methods."""
+    """A dictionary whose keys can be read as attributes, as a light substitute for a pydantic model."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -28,9 +28,10 @@ class JsonObject(dict[str, Any]):
 
 
 def read_object(content: bytes | str, required_fields: Set[str]) -> JsonObject | None:
-    """Return the JSON object in a reply, or None if the caller must parse the reply with pydantic.
+    """Parse a JSON reply without pydantic. Return None if it is invalid or lacks a required field.
 
-    For example, an older daemon omits some fields, and only the pydantic model knows their defaults.
+    After None, the caller must fall back to pydantic, which fills in defaults for fields that an older daemon
+    omits.
     """
     try:
         reply = json.loads(content, object_hook=JsonObject)
