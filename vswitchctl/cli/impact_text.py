@@ -1,4 +1,4 @@
-"""Format the impact of a plan: newly allowed and blocked traffic, closed connections, ports and flows."""
+"""Format the report on how a planned change would affect traffic, open connections, ports and flows."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _format_reason(reason: str, line: str | None) -> str:
 
 
 def _merge_ip_versions(texts: Sequence[str]) -> list[str]:
-    """Merge the IPv4 and IPv6 variants of each kind of traffic into one name, such as 'tcp 80'."""
+    """Shorten a list of traffic types: 'tcp 80 (IPv4)' and 'tcp 80 (IPv6)' together become 'tcp 80'."""
     names: dict[str, list[str]] = {}
     for text in texts:
         names.setdefault(text.partition(" (IPv")[0], []).append(text)

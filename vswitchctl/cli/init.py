@@ -174,9 +174,9 @@ def _default_name(file: Path, template: Template) -> str:
 
 
 def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
-    """Return the IP address of each host that the daemon knows.
+    """Request the names and IP addresses of the cluster's hosts from the daemon.
 
-    The result is empty if the request needs neither host names nor addresses from the cluster.
+    The result is empty if the daemon is unreachable, or if `init` does not need this information.
     """
     from vswitchctl.cli.common.client import Client
 

@@ -27,7 +27,10 @@ Most objects come from imports and never become garbage, so frequent collections
 """
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
-"""The class ClickException. Newer Typer versions bundle Click and export only subclasses of this class."""
+"""The base class of command-line errors, ClickException.
+
+Newer Typer versions bundle Click and do not export this class, so it is looked up through a subclass.
+"""
 
 app = typer.Typer(
     name="vswitchctl",
@@ -38,7 +41,8 @@ app = typer.Typer(
         "checkout."
     ),
     no_args_is_help=False,
-    # `vswitchctl completion` replaces Typer's completion options, to support colons in names.
+    # Disable Typer's shell completion.
+    # The command `vswitchctl completion` provides shell completion that supports colons in names.
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,
@@ -109,11 +113,12 @@ def main() -> None:
     """Run the command in `sys.argv`, and exit with the command's exit code."""
     gc.set_threshold(GC_THRESHOLD)
     for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, TextIOWrapper):  # A closed standard stream is None.
+        # Python sets sys.stdout or sys.stderr to None if that stream is closed at startup.
+        if isinstance(stream, TextIOWrapper):
             # Always write UTF-8, because an ASCII locale cannot encode all texts of a topology file.
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
     code = run(sys.argv[1:])
-    # Freezing saves time, because the interpreter would otherwise scan all objects for garbage twice at exit.
+    # gc.freeze() speeds up the exit, because Python would otherwise scan all objects for garbage twice.
     gc.freeze()
     sys.exit(code)
 

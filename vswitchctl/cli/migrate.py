@@ -22,9 +22,10 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """The kinds of resources that `--leave` allows to stay on the source host.
+    """The VM resources, such as local disks, that the option `--leave` lets a migration leave behind.
 
-    The values repeat `model.views.vms.Belonging`, because importing that module would slow down `--help`.
+    The values are copied from `model.views.vms.Belonging`, because importing that module would slow down
+    `--help`.
     """
 
     TPM = "tpm"

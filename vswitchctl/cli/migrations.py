@@ -34,12 +34,12 @@ STEP_LABELS = {
     "source-cleared": "source host cleaned up",
     "connections-renewed": "connections refreshed",
 }
-"""Maps each migration step to its label in the table. The JSON output uses the keys instead."""
+"""The readable label of each migration step, for the text output. The JSON output does not use the labels."""
 
 TIMELINE_WIDTH = 28
-"""The width of the timeline in characters, chosen so that the table fits in 80 columns.
+"""The width, in characters, of the bar chart that shows how long each migration step took.
 
-The full width represents the time until the VM ran on the destination host.
+The chart ends when the VM runs on the destination host. At this width, the output fits in 80 columns.
 """
 
 
@@ -83,10 +83,10 @@ def migrations(
 
 
 def _vm_name(view: MigrationView) -> str:
-    """Return the VM's name.
+    """Return the name of the migrated VM.
 
-    If the record has only a UUID, return the name of the VM's node. This case occurs for a VM that joined a
-    network through libvirt.
+    If the VM joined a network through libvirt, the migration record identifies the VM by its UUID. In that
+    case, return the name that the VM has in the topology.
     """
     return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
 
@@ -135,7 +135,7 @@ def _step_rows(view: MigrationView) -> Iterator[Sequence[str]]:
 
 
 def along(view: MigrationView) -> str:
-    """Return a sentence that says how many connections were transferred, and why the others were not."""
+    """Describe how many open connections moved with a migrated VM, and why any were left behind."""
     count = "1 connection" if view.connections == 1 else f"{view.connections or 'no'} connections"
     transferred = f"{count} transferred to the destination host"
     if not view.left:

@@ -35,7 +35,10 @@ EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
 
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
-"""The kinds of objects that connect to external systems, whose traffic the impact summary does not cover."""
+"""The kinds of objects that connect a topology to external systems.
+
+If one of these objects changes, `plan` warns that it does not list the effects on external traffic.
+"""
 
 VerboseOption = Annotated[
     bool,
@@ -83,8 +86,8 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
     """Print a plan on standard output, or on standard error if `err` is true.
 
-    The Rich library is imported only if the output goes to a terminal or contains a table. If the plan was
-    made from a file, `document` is the result of `plan_file`.
+    `document` is the parsed topology file, if there is one. It is used to avoid repeating the file's
+    warnings. The Rich library is imported only if the output goes to a terminal or contains a table.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):
@@ -95,7 +98,7 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
 
 
 def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, document: object = None) -> None:
-    """Print a plan's changes, their consequences and the totals. With `verbose`, also print the devices."""
+    """Print the planned changes, their effects and the totals. With `verbose`, also list device changes."""
     _print_styled(terminal, _declared_lines(view, verbose))
     if verbose or declared_part(view) is None:
         _print_devices(terminal, view.changes)
@@ -111,7 +114,10 @@ def _print_styled(terminal: Console, lines: Iterable[Line]) -> None:
 
 
 def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
-    """Print the changes of devices by kind, each with its reason and source."""
+    """Print the planned device changes, with one table for each kind of device.
+
+    Each row gives the reason for the change and the related line of the topology file.
+    """
     from rich.table import Table
     from rich.text import Text
 
@@ -135,7 +141,7 @@ def _declared_lines(view: PlanView, verbose: bool) -> Iterator[Line]:
 
 
 def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[Line]:
-    """Yield the lines that follow the lists of changes."""
+    """Yield the last lines of a plan: address changes, effects on traffic, warnings and totals."""
     declared = declared_part(view)
     impact = getattr(view, "impact", None)
     impact_details = [[(text, "")] for text in impact_lines(impact)] if impact is not None else []
@@ -164,7 +170,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # Older releases of the daemon do not send `unmatched_vms`.
+    # Older releases of the daemon do not report which names in the topology match no VM.
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
@@ -190,8 +196,7 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hints = [] if verbose else ["Add --verbose for details."]
-    # Reordering routes or NAT entries also changes flows, because a flow's cookie encodes the entry's
-    # position.
+    # Reordering routes or NAT entries changes their flows, because flow cookies encode the list position.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
     else:

@@ -1,7 +1,7 @@
-"""Format a plan as changes to the objects of the topology file.
+"""Format the output of `plan`: the networks, nodes and other objects to add, change or remove.
 
-The `apply` command prints this text without importing pydantic, so the functions may read only the JSON
-fields of the daemon's reply.
+The `apply` command uses this module without importing pydantic. The functions must therefore use only the
+plain JSON fields of the daemon's reply, and no methods of the pydantic models.
 """
 
 from __future__ import annotations
@@ -23,24 +23,25 @@ if TYPE_CHECKING:
     )
 
 Line = list[tuple[str, str]]
-"""A line is a list of text fragments, each with its style."""
+"""One line of terminal output, as a list of (text, style) pairs."""
 
 MARKS: Final = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
 
 MAX_LINES: Final = 20
-"""The maximum number of lines in each list of a plan, such as the added namespaces, without --verbose."""
+"""Unless --verbose is given, each list in the output of `plan` is cut off after this many lines."""
 
 MAX_VALUE_LENGTH: Final = 240
-"""The maximum number of characters shown for a value of an added or removed object, without --verbose."""
+"""Unless --verbose is given, the values of added or removed objects are cut off after this many characters.
+"""
 
 NOT_SET: Final = "(not set)"
 
 
 def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
-    """Yield a line for each change.
+    """Yield one line of output for each planned change.
 
-    The line limit applies separately to each combination of kind and action, so a long list cannot hide the
-    changes of another kind.
+    Unless `verbose` is true, each category of change is limited to MAX_LINES lines. The limits are separate
+    so that, for example, many added namespaces cannot hide a removed network.
     """
     totals = Counter((change.kind, change.action) for change in changes)
     seen = Counter[tuple[str, str]]()
@@ -59,7 +60,7 @@ def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterato
 
 
 def change_text(change: DeclaredChange) -> str:
-    """Return the complete line of one change, without styles."""
+    """Format one planned change as a line of plain text, without shortening long values."""
     return f"{MARKS[change.action][0]} {_title(change)}{_details(change, True)}"
 
 
@@ -116,7 +117,7 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
-    """Yield a note for each name that matches no VM yet. Names that may be misspelt come first."""
+    """Yield a note for each VM name in the topology that matches no VM yet. List likely typos first."""
     ordered = sorted(names, key=lambda name: name.suggestion is None)
     for name in ordered if verbose else ordered[:MAX_LINES]:
         places = ", ".join(dict.fromkeys(use.source or use.entity for use in name.used_by))

@@ -10,17 +10,18 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<text>.*)", re.DOTALL)
-"""Matches a validation warning from a host. The warning may begin with the host's name.
+"""Matches a warning that a host reports when it validates a topology.
 
-Each host validates the topology again, but does not know the file.
+The warning may begin with the host's name. It contains no file name or line number, because the host does not
+have the topology file.
 """
 
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
-    """Return the warnings of a plan, and include each validation warning at most once.
+    """Return the warnings of a plan that have not been printed yet, without duplicates.
 
-    `document` is the result of `plan_file`. That function has already printed the file's warnings with their
-    line numbers, so the result omits those warnings.
+    `document` is the parsed topology file. Its validation warnings are omitted, because `plan_file` has
+    already printed them with their line numbers.
     """
     matches = [_VALIDATION_WARNING.fullmatch(warning) for warning in view.warnings]
     printed = _printed_warnings(view, document) if any(matches) else ()
@@ -34,7 +35,8 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
     topology = getattr(document, "topology", None)
-    if topology is None:  # Either the daemon parsed the file, or the plan does not come from a file.
+    # The CLI has no parsed topology if the daemon parsed the file, or if the command used no file.
+    if topology is None:
         return view.findings
     from vswitchctl.topology.validate import validate_submitted
 
@@ -44,8 +46,8 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
 def _was_printed(text: str, printed: Sequence[str]) -> bool:
     """Return whether a warning has already been printed.
 
-    The comparison ignores the key path at the start of the warning. That path can differ between the file and
-    the topology that results from expanding the file's shorthand.
+    Each warning begins with the path of a YAML key. The comparison ignores that path, because the path can
+    change when the file's shorthand syntax is expanded.
     """
     message = text.partition(": ")[2] or text
     return any(warning.endswith(message) for warning in printed)

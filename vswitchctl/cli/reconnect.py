@@ -14,7 +14,7 @@ MAX_BACKOFF: Final = 5.0
 
 
 class Reconnect:
-    """The backoff state of a connection. A note is printed when the daemon is lost and when it returns."""
+    """Delays attempts to reconnect to the daemon, and prints a note when the connection fails or recovers."""
 
     def __init__(self) -> None:
         self._reached = False

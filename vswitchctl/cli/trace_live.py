@@ -1,4 +1,4 @@
-"""The `trace --live` command, which shows packets as the switch drops them, as lines or as a live table."""
+"""The `trace --live` command, which shows in real time which packets the switch drops."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ EXIT_BLOCKED = 2
 COLUMNS = ("PACKETS", "PER SECOND", "FROM", "PACKET", "TABLE", "VERDICT")
 
 MAX_ROWS = 100
-"""The maximum number of rows in the live table.
+"""The maximum number of rows in the live table of dropped packets.
 
-The table keeps the most recently dropped kinds of packets.
+If the table is full, the least recently updated row is removed.
 """
 
 

@@ -1,4 +1,4 @@
-"""Print the result of a trace, either as one line for each stage or as tables of the matching flows."""
+"""Print a packet trace, either as processing stages (ACL, NAT and so on) or as matching OpenFlow flows."""
 
 from __future__ import annotations
 
@@ -20,14 +20,21 @@ LABELS: Final = {
     "nat": "NAT",
     "vlan": "VLAN",
 }
-"""The display labels of trace stages. A stage that is not listed here is labelled with its kind."""
+"""The labels for the processing stages in a packet trace.
+
+Unlisted stages are shown by their internal name.
+"""
 
 LABEL_WIDTH: Final = max(map(len, LABELS.values()))
 
 
 def print_stages(view: TraceView) -> None:
-    """Print one line for each stage, and then the verdict. The reply gets one line unless it fails."""
-    if not view.forth.stages:  # Older releases of the daemon report only flows, and no stages.
+    """Print each processing stage of a traced packet, and then whether the packet arrives.
+
+    The stages of the reply packet are listed only if the reply does not arrive.
+    """
+    # Older releases of the daemon report only OpenFlow flows, not the packet's processing stages.
+    if not view.forth.stages:
         print_flows(view)
         return
     lines = [_stage_line(stage) for stage in view.forth.stages]
@@ -48,7 +55,7 @@ def _line(label: str, text: str) -> str:
 
 
 def print_flows(view: TraceView) -> None:
-    """Print the verdict, and then a table of the matching flows for each direction."""
+    """Print whether a traced packet arrives, and the OpenFlow flows that the packet and its reply match."""
     print_text(view.sentence)
     for title, path in (("request", view.forth), ("reply", view.back)):
         if path is not None and path.hops:
@@ -56,7 +63,7 @@ def print_flows(view: TraceView) -> None:
 
 
 def _print_path(title: str, way: Way) -> None:
-    """Print the flows of one direction. Omit flows that merely pass every packet to the next table."""
+    """Print the flows that a traced packet matches. Omit catch-all flows that only go to the next table."""
     print_lines(("", f"{title}: {way.packet}"))
     print_table(
         COLUMNS,

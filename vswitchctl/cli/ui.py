@@ -26,7 +26,8 @@ CONNECT_TIMEOUT = 10.0
 READ_TIMEOUT = 3600.0
 """The number of seconds to wait for data from the daemon.
 
-The timeout must cover a slow apply. Event streams do not time out, because they send data every 15 seconds.
+The timeout must be long enough for the daemon to finish applying a topology. Event streams do not time out,
+because they send data every 15 seconds.
 """
 
 PortOption = Annotated[

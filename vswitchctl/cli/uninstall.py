@@ -67,8 +67,8 @@ def leave_cluster(settings: Settings) -> None:
         if Departure(settings).leave():
             print_lines(["This host has left the database cluster."])
     except VswitchctlError as error:
-        # The package's postrm script explains how to remove this cluster member manually. The script prints
-        # that advice itself, because the script must also work if Python is missing.
+        # The package's postrm script explains how to remove this host from the cluster manually.
+        # The instructions are in postrm because they must appear even if Python is missing.
         warning_line(f"cannot leave the database cluster: {error.message}")
 
 
@@ -87,8 +87,9 @@ def return_addresses(settings: Settings) -> None:
             "Open vSwitch is being removed too, so vswitchctl deletes its devices and moves this host's "
             f"addresses back to {', '.join(devices)}. The topologies remain in the database."
         )
-        # Preserve the records of shared NICs. The host's network configuration may still refer to an internal
-        # port that the boot service creates from these records.
+        # Keep the saved list of NICs that the host shares with Open vSwitch.
+        # The boot service uses the saved list to create an internal port for each shared NIC.
+        # The host's network configuration may still refer to the internal port of a shared NIC.
         records = BootRecords(settings.state_dir, settings.run_dir).shared
         shared_nics = records.read()
         try:
@@ -98,9 +99,11 @@ def return_addresses(settings: Settings) -> None:
 
 
 def delete_state(settings: Settings) -> None:
-    """Delete the databases, unless this host is still a cluster member or still has moved addresses.
+    """Delete this host's databases if it is safe to do so.
 
-    The package's postrm script has to save the data of a cluster member.
+    The databases are kept in two cases:
+    - The host is still in the database cluster. The package's postrm script then has to save the data.
+    - The host's IP addresses have not yet moved back from an Open vSwitch port to their NIC.
     """
     if not Departure(settings).is_member and not moved_devices():
         Embedded(settings).down(purge=True)

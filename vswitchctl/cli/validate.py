@@ -57,7 +57,7 @@ def _summary(topology: Topology) -> str:
 
 
 def _flow_costs(document: Document) -> tuple[tuple[AclCost, ...], tuple[Finding, ...]]:
-    """Return the flow counts of the ACLs, and an error for each limit on flows that is exceeded."""
+    """Return how many OpenFlow flows each ACL needs, and an error for each exceeded flow limit."""
     from vswitchctl.compiler.flow_limits import limit_errors
     from vswitchctl.features.acl.flow_budget import acl_costs, check_acl_costs
     from vswitchctl.topology.loading.marked_data import place_in

@@ -1,4 +1,4 @@
-"""The `verify` command, which checks reachability with Open vSwitch traces, or also with real packets."""
+"""The `verify` command, which checks reachability with Open vSwitch traces and optionally real packets."""
 
 from __future__ import annotations
 
@@ -120,9 +120,10 @@ def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
 
 
 def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
-    """Return an error line for each port mirror that uses a port of the topology.
+    """Return an error message for each port mirror that uses a port of the topology.
 
-    A trace shows only the output port, so the function reads the mirror's details from the `doctor` checks.
+    The details come from the checks of `vswitchctl doctor`, because a packet trace reveals only the mirror's
+    output port.
     """
     from vswitchctl.model.views.doctor import FindingView
 
@@ -140,8 +141,8 @@ def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest)
 
     topology = client.topology(view.topology).document
     matrix = ExpectedMatrix(topology)
-    # Skip names of the form NETWORK/DOMAIN. VMs take no part in probes, and only the daemon can resolve such
-    # a name.
+    # Skip VM names of the form NETWORK/DOMAIN, because VMs cannot send or receive probe packets.
+    # Only the daemon can resolve a name of the form NETWORK/DOMAIN.
     sources, targets = (
         [] if parse_reference(text or "") else select_endpoints(matrix, text)
         for text in (request.source, request.to)

@@ -30,10 +30,11 @@ def probe_differences(
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
     """Send probe packets, and return a summary and the differences from the expected reachability.
 
-    Only namespaces take part, because vswitchctl cannot send or receive probes inside a VM. Only the
-    namespaces on this host send packets. Endpoints on other hosts are only pinged, and only if the topology
-    allows the ping. Raise UserError if this host has no namespace of the topology, or if the caller is not
-    root.
+    The probes are sent from the network namespaces on this host. VMs are skipped, because vswitchctl cannot
+    send or receive probes inside a VM. A namespace on another host receives only the pings that the topology
+    allows.
+
+    Raise UserError if none of the topology's namespaces is on this host, or if the caller is not root.
     """
     topology = implied.topology
     senders, receivers = (
@@ -80,7 +81,10 @@ def probe_differences(
 
 
 def _namespaces_elsewhere(topology: Topology) -> frozenset[str]:
-    """Return the topology's namespaces that are not on this host. Raise UserError if all are missing."""
+    """Return the topology's network namespaces that are on other hosts.
+
+    Raise UserError if none of the namespaces is on this host.
+    """
     namespaces = {name for name, node in topology.nodes.items() if isinstance(node, Namespace)}
     absent = frozenset(name for name in namespaces if not (NETNS_DIR / name).exists())
     if absent and absent == namespaces:

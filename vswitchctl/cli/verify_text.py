@@ -1,4 +1,4 @@
-"""Format the result of `verify`: each tenant's reachability matrix, the differences and tenant isolation."""
+"""Format the output of `verify`: reachability matrices, unexpected results and tenant isolation."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def print_view(view: VerifyView) -> None:
 def _print_tenant(view: VerifyView, tenant: str) -> None:
     """Print the reachability matrix of one tenant.
 
-    The columns include the endpoints of other tenants that a router connects to this tenant.
+    If a router connects the tenant to endpoints of another tenant, those endpoints get columns too.
     """
     cells = {(cell.source, cell.to): cell for cell in view.cells}
     tenant_groups = {number for number, group in enumerate(view.groups) if group.tenant == tenant}
@@ -141,9 +141,9 @@ def _cell_symbol(
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
-    """Return the indexes of the traffic kinds that determine the symbol of a matrix cell.
+    """Return the indexes of the traffic types that one cell of the reachability matrix summarizes.
 
-    Non-IP frames are included only if no IP packet can be traced between the endpoints.
+    Non-IP frames count only if no IP packet can be traced between the cell's source and destination.
     """
     traceable = [index for index, why in enumerate(cell.why) if why != ADDRESS]
     return [index for index in traceable if view.traffic[index].version] or traceable
@@ -171,7 +171,10 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
 
 
 def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
-    """Format traffic kinds, such as 'icmp, tcp 80 (IPv4)'. Omit the IP version if all versions apply."""
+    """Format a list of traffic types as a text such as 'icmp, tcp 80 (IPv4)'.
+
+    The IP version is shown only if both IPv4 and IPv6 were checked but the list contains just one of them.
+    """
     versions: dict[str, list[int]] = {}
     for number in numbers:
         versions.setdefault(traffic[number].name, []).append(traffic[number].version)
@@ -188,7 +191,7 @@ def _print_lines(lines: Iterable[str]) -> None:
 
 
 def difference_line(one: DifferenceView) -> str:
-    """Format a difference between the expected and the observed result for a packet as one line."""
+    """Return one line that compares what should happen to a packet with what actually happened."""
     pair = f"{one.source} → {one.to}, {one.traffic}"
     reason = f"{one.reason}, {one.line}" if one.line else one.reason
     if one.expected:
@@ -200,7 +203,7 @@ def difference_line(one: DifferenceView) -> str:
 
 
 def blocked_line(blocked: BlockedView) -> str:
-    """Return the line that names a fault, the pairs that it blocks, and its remedy."""
+    """Describe a network fault in one line: its cause, the endpoint pairs that it blocks, and the remedy."""
     count = len(blocked.pairs)
     pairs = ", ".join(f"{source} → {to}" for source, to in blocked.pairs[:MAX_NAMED_PAIRS])
     if count > MAX_NAMED_PAIRS:

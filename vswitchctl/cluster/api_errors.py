@@ -36,9 +36,9 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
 }
 
 UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
-"""This HTTP header names the hosts whose items are missing from a list response.
+"""The HTTP header that names the unreachable hosts when a response combines data from several hosts.
 
-The header's value is a list of strings, each with a `reason` parameter (RFC 9651, Lists).
+The value is a structured list (RFC 9651) of host names, each with a `reason` parameter.
 """
 
 E = TypeVar("E", bound=BaseException)
@@ -46,9 +46,9 @@ E = TypeVar("E", bound=BaseException)
 
 @dataclass(frozen=True)
 class Reply:
-    """A host's complete reply to a list request.
+    """One page of a list that was requested from another host's API.
 
-    `cursor` identifies the next page of the list, and is None on the last page.
+    `cursor` identifies the next page, and is None on the last page.
     """
 
     content: IO[bytes]
@@ -61,7 +61,7 @@ class Reply:
 
 
 class HttpResponse(Protocol):
-    """The interface that HTTP responses from httpx and `cli/common/http_connection.py` share."""
+    """An HTTP response from either httpx or the CLI's own HTTP client (`cli/common/http_connection.py`)."""
 
     @property
     def status_code(self) -> int: ...
@@ -90,7 +90,8 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
         return InvalidTopology(tuple(_parse_finding(item) for item in problem.findings))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
-    if problem.status == 404:  # An older release returns 404 without a type for a route that it lacks.
+    # For an unknown API route, older daemons return HTTP 404 without an error type.
+    if problem.status == 404:
         return NotFound(message, problem.remedy)
     return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)
 
@@ -109,9 +110,9 @@ _UNREACHABLE_HOST_PATTERN = re.compile(r'("(?:[^"\\]|\\.)*")(?:;reason=("(?:[^"\
 
 
 def unreachable_hosts(answer: HttpResponse) -> dict[str, str]:
-    """Return the hosts that are missing from a list response, with the reason for each host.
+    """Parse the Unreachable-Hosts header, which names the hosts whose data is missing from a response.
 
-    The reason is an empty string if the response gives no reason.
+    The result maps each host to the reason, or to an empty string if the header gives no reason.
     """
     matches = _UNREACHABLE_HOST_PATTERN.findall(answer.headers.get(UNREACHABLE_HOSTS_HEADER, ""))
     return {json.loads(host): json.loads(reason or '""') for host, reason in matches}

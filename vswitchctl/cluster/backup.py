@@ -1,4 +1,7 @@
-"""Back up, restore, compact and upgrade the running intent database, standalone or clustered."""
+"""Back up, restore, compact and upgrade the OVSDB database that stores the topologies.
+
+The database keeps running during these operations. It can be standalone or clustered.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from vswitchctl.settings import Settings
 
 
 class DatabaseMaintenance:
-    """Runs maintenance tasks on the intent database that this host serves."""
+    """Backs up, restores, compacts and upgrades the topology database on this host."""
 
     def __init__(self, settings: Settings) -> None:
         self._state = settings.state_dir
@@ -92,7 +95,10 @@ class DatabaseMaintenance:
         return old_version, new_version
 
     def _read_backup_rows(self, path: Path, schema: Schema) -> Rows:
-        """Read the rows of a backup and convert them to `schema`. Raises UserError."""
+        """Read the rows of a backup file and convert them to `schema`.
+
+        Raises UserError if the file is not a backup, or if its schema is newer than `schema`.
+        """
         if not path.is_file() or is_clustered(path):
             raise UserError(
                 f"the file {path} is not a backup of the intent database",

@@ -25,7 +25,10 @@ class Departure:
         return self._server.clustered
 
     def other_members(self) -> dict[str, bool]:
-        """Return the address of each other member, and whether that member is running. Raises UserError."""
+        """Return whether each of the cluster's other database servers is running, keyed by address.
+
+        May raise UserError.
+        """
         addresses = read_member_addresses(self._server.file) if self.is_member else ()
         if len(addresses) < 2:
             return {}
@@ -33,9 +36,10 @@ class Departure:
         return {address: _is_listening(address) for address in addresses if address != own_address}
 
     def leave(self) -> bool:
-        """Start the server, leave the cluster and stop the server. Return False if there is no other member.
+        """Remove this host from the database cluster. Return False if the cluster has no other host.
 
-        Raises Unreachable if the remaining members would have no majority, and UserError.
+        The local database server is started for this operation and stopped afterwards. Raises Unreachable if
+        the remaining hosts would have no quorum. May also raise UserError.
         """
         others = self.other_members()
         if not others:
@@ -47,7 +51,7 @@ class Departure:
         try:
             with lock_directory(self._settings.run_dir):
                 self._server.start()
-            # If the cluster has elected no leader after this wait, Cluster.leave reports the reason.
+            # Wait for the cluster to elect a leader. If the wait times out, Cluster.leave reports why.
             self._server.wait(LEAVE_SECONDS, "==", {"connected": True})
             Cluster(self._settings).leave()
         finally:

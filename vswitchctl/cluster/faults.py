@@ -1,7 +1,7 @@
-"""Detect faults in the cluster of the intent database.
+"""Detect faults in the database cluster that stores the topologies.
 
-The faults include a lost quorum, unreachable or lagging members, and a full disk. Both `vswitchctl doctor`
-and `vswitchctl db status` print these faults.
+The faults include a lost quorum, unreachable or lagging database servers, and a full disk. Both `vswitchctl
+doctor` and `vswitchctl db status` print these faults.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import Final, Literal, NamedTuple
 from vswitchctl.model.views.database import FAILED, ClusterView
 
 MAX_LAG_ENTRIES: Final = 100
-"""A member may be this many log entries behind the leader without causing a warning.
+"""A warning is reported if a database server lags behind the Raft leader by more than this many log entries.
 
 Each log entry is one transaction, which the leader normally sends within milliseconds.
 """
 
 
 TRANSITION_STATES: Final = ("joining cluster", "leaving cluster")
-"""In these Raft states, a database server waits for the other members (see ovsdb/raft.c)."""
+"""The Raft states in which a database server waits to join or leave its cluster (see ovsdb/raft.c)."""
 
 MIN_FREE_BYTES: Final = 64 * 2**20
 """The disk that holds the database should have at least this many free bytes.
@@ -35,7 +35,7 @@ class Fault(NamedTuple):
 
 
 def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
-    """Yield the faults of this host's database file and server, which other members cannot see."""
+    """Yield the database faults that only this host can detect, such as a full disk or a damaged log."""
     if cluster.free is not None and cluster.free < MIN_FREE_BYTES:
         yield Fault(
             "warning",
@@ -74,8 +74,8 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
 def faults(cluster: ClusterView) -> Iterator[Fault]:
     """Yield all faults of the database cluster.
 
-    A healthy standalone database has no faults, and neither does a healthy cluster that can survive the loss
-    of a member.
+    A cluster of only two servers gets a warning, because it cannot survive the loss of either server. A
+    standalone database does not get that warning.
     """
     yield from find_local_faults(cluster)
     if not cluster.writable:

@@ -1,7 +1,7 @@
 """Check whether the daemon of another host is running, and whether it works.
 
-A daemon that replies with an error is running but not working. A failover must not wait for such a daemon.
-However, the daemon's host is still alive, so it must not be removed from the database.
+The two checks differ if a daemon replies with an error. That daemon is not working, so a failover must not
+wait for it. The daemon is still running, so its host must not be removed from the database.
 """
 
 from __future__ import annotations

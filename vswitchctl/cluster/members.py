@@ -1,7 +1,7 @@
-"""Manage the Raft cluster of the intent database (see ovsdb(7)).
+"""Manage the Raft cluster of the OVSDB database that stores the topologies (see ovsdb(7)).
 
-This module creates, joins, leaves and recovers a cluster, removes members and reports the status. Each
-operation checks its preconditions before it changes anything, and is rolled back if it fails.
+This module creates, joins, leaves and recovers a cluster, removes cluster members and reports the status.
+Each operation checks its preconditions before it changes anything, and is rolled back if it fails.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ from vswitchctl.settings import Settings, make_private
 from vswitchctl.time_scale import scaled
 
 JOIN_SECONDS: Final = scaled(60.0)
-"""A new member must receive the whole database within this many seconds."""
+"""The number of seconds that a host may take to receive the whole database when it joins the cluster."""
 
 LEAVE_SECONDS: Final = scaled(20.0)
-"""A majority of the members must agree to remove a member within this many seconds."""
+"""The number of seconds to wait for the Raft majority to approve the removal of a database server."""
 
 QUORUM_TIMEOUT: Final = scaled(5.0)
 """A command waits this many seconds for a leader election, which takes about two seconds."""
 
 CONNECT_TIMEOUT: Final = scaled(3.0)
-"""Before this host joins a cluster, a member must accept a connection within this many seconds."""
+"""The timeout, in seconds, for a TCP connection that tests whether a database server is reachable."""
 
 ELECTION_TIMEOUT: Final = 1.0
 """The election timer of ovsdb-server lasts this many seconds (see ovsdb-tool(1))."""
@@ -57,20 +57,18 @@ class Cluster:
     """
 
     def __init__(self, settings: Settings, seconds: float = COMMAND_TIMEOUT) -> None:
-        """Create the cluster manager. `seconds` is the timeout for status requests to the server."""
+        """Create the cluster manager. `seconds` is the timeout for database status requests."""
         self._settings = settings
         self._server = IntentServer(settings, seconds)
         self._seconds = seconds
 
     def init(self, address: str, *, recover: bool = False) -> Path:
-        """Convert this host's database to a cluster whose first member listens at `address`.
+        """Create a cluster from this host's database, with the local server listening at `address`.
 
-        The database keeps its content. The old database file is saved, and its path is returned. Set
-        `recover` to start a new cluster from this member's data after the old cluster has permanently lost
-        its quorum.
+        The database keeps its content. Returns the path at which the old database file is saved.
 
-        Raises Conflict if this host is already a member and `recover` is false. Also raises UserError or
-        Unreachable.
+        Set `recover` if this host's previous cluster has permanently lost its quorum. Without `recover`, the
+        method raises Conflict if this host is already in a cluster. May also raise UserError or Unreachable.
         """
         listen_address = member_address(address)
         with lock_directory(self._settings.run_dir):
@@ -90,14 +88,15 @@ class Cluster:
             return saved_file
 
     def join(self, address: str, remotes: Sequence[str], *, replace: bool = False) -> Path | None:
-        """Join the cluster whose members are at `remotes`, as a member that listens at `address`.
+        """Add this host to an existing database cluster.
 
-        Returns the path at which the old database file is saved, or None if this host had no database.
+        - `address` is where this host's database server will listen.
+        - `remotes` lists the addresses of database servers that are already in the cluster.
+        - `replace` forces the join if the local database has topologies or belongs to another cluster. Use
+          it, for example, after the cluster was recovered on another host.
 
-        Set `replace` to join even if the local database has topologies or belongs to another cluster. This is
-        needed, for example, after the cluster was recovered on another host.
-
-        Raises Conflict if topologies would be lost. Also raises UserError or Unreachable.
+        Returns the path at which the old database file is saved, or None if this host had no database. Raises
+        Conflict if topologies would be lost. May also raise UserError or Unreachable.
         """
         listen_address, members = member_address(address), [member_address(remote) for remote in remotes]
         with lock_directory(self._settings.run_dir):
@@ -115,10 +114,10 @@ class Cluster:
             return saved_file if saved_file.exists() else None
 
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
-        """Return the names of the local topologies that the cluster at `remotes` does not have.
+        """Return the names of this host's topologies that are missing from the cluster at `remotes`.
 
-        This method queries the cluster's OVSDB relays, which run only on members that use TLS. The result is
-        empty if no member uses TLS. Raises Unreachable or UserError.
+        The cluster is queried through its OVSDB relays, which run only on hosts that use TLS. If no address
+        in `remotes` uses TLS, the result is empty. May raise Unreachable or UserError.
         """
         relays = [
             str(address._replace(port=self._settings.intent_port))
@@ -159,8 +158,8 @@ class Cluster:
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
             if not self._server.wait(LEAVE_SECONDS, "=="):
-                # Restart the server to cancel the leave request. Otherwise, the server would still leave the
-                # cluster when the quorum returns.
+                # Restart the database server to cancel its request to leave the cluster.
+                # Without a restart, the database server would leave as soon as the quorum returns.
                 self._server.down()
                 self._server.up()
                 raise _removal_timeout_error("this host")
@@ -169,10 +168,11 @@ class Cluster:
             return self._server.left_file
 
     def remove(self, member: str) -> None:
-        """Remove the member of a permanently lost host from the cluster.
+        """Remove a permanently lost host from the database cluster.
 
-        `member` is an address or an ID as reported by `status`. The address may omit the protocol and the
-        port. Raises Unreachable if the cluster has no quorum. Also raises NotFound or UserError.
+        `member` is the address or ID of that host's database server, as reported by `status`. The address may
+        omit the protocol and the port. Raises Unreachable if the cluster has no quorum. May also raise
+        NotFound or UserError.
         """
         with lock_directory(self._settings.run_dir):
             view = self.status()
@@ -200,7 +200,8 @@ class Cluster:
     def status(self) -> ClusterView:
         """Return the status of the database cluster.
 
-        If this host has no database server, a remote server is queried. Raises Unreachable.
+        If this host has no database server, a remote server is queried. Raises Unreachable if no server
+        replies.
         """
         if not self.here:
             return self._remote()
@@ -211,7 +212,7 @@ class Cluster:
             self._check_log()
             raise
         text = server["schema"]
-        # While the server is joining a cluster, the schema column holds an empty set instead of a string.
+        # While ovsdb-server is joining a cluster, it reports its schema as an empty set, not as a string.
         schema = json.loads(text) if isinstance(text, str) else {}
         common = {
             "writable": server["connected"],
@@ -233,7 +234,7 @@ class Cluster:
         return private or self._server.clustered
 
     def _check_log(self) -> None:
-        """Raise Unreachable if the server is stopped and a damaged Raft log prevents it from starting."""
+        """Raise Unreachable if the database server is stopped and its Raft log is too damaged to start."""
         if self._server.clustered and self._server.daemon.pid is None:
             try:
                 self._server.check_log()
@@ -297,11 +298,11 @@ class Cluster:
             )
 
     def _replace(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
-        """Restart the server with a new database file, and roll back if an error occurs.
+        """Restart the database server with a new database file, and roll back if an error occurs.
 
-        `make` creates the new file, and is called with the paths of the new file and the old file. The old
-        file is saved with the suffix `kept_as`. Returns the path of the saved file, which does not exist if
-        there was no old file.
+        The callback `make(new_path, old_path)` creates the new file. The old file is saved as a backup with
+        the suffix `kept_as`. Returns the backup's path. If there was no old file, nothing exists at that
+        path.
         """
         file, was_running = self._server.file, self._server.daemon.pid is not None
         new_file, saved_file = file.with_name(f"{file.name}.new"), file.with_name(f"{file.name}.{kept_as}")
@@ -323,7 +324,7 @@ class Cluster:
         return saved_file
 
     def _undo(self, kept: Path, ran: bool) -> None:
-        """Restore the old database file, unless the cluster has already accepted the new server."""
+        """Restore the old database file after an error, unless this host has already joined the cluster."""
         if self._server.daemon.pid is not None:
             if parse_status(self._server.command("cluster/status", DATABASE)).state != JOINING:
                 return
@@ -335,7 +336,10 @@ class Cluster:
             self._server.up()
 
     def _wait_connected(self) -> None:
-        """Wait until the server has received the database and reaches a quorum. Raises Unreachable."""
+        """Wait until the local database server has the cluster's data and can reach a quorum.
+
+        Raises Unreachable if the wait times out.
+        """
         if not self._server.wait(JOIN_SECONDS, "==", {"connected": True}):
             state = parse_status(self._server.command("cluster/status", DATABASE)).state
             raise Unreachable(
@@ -362,22 +366,26 @@ class Cluster:
                 )
 
     def _remove_old_member(self, place: ServerAddress) -> None:
-        """Remove any old member that has the same address as this host's new member.
+        """Remove this host's stale entry from the cluster's member list after the host has rejoined.
 
-        The old member would otherwise still count towards the size of the quorum. Raises Unreachable.
+        The stale entry would otherwise still count towards the size of the quorum. Raises Unreachable if the
+        removal times out.
         """
         for member in self.status().members:
             if not member.here and _has_address(member, str(place)):
                 self._kick(member)
 
     def _kick(self, member: MemberView) -> None:
-        """Repeat the command cluster/kick until the leader has removed `member`. Raises Unreachable."""
+        """Remove a database server from the cluster by repeating ovsdb-server's `cluster/kick` command.
+
+        Raises Unreachable if the Raft leader does not remove the server in time.
+        """
         deadline = time.monotonic() + LEAVE_SECONDS
         while True:
             index = self._server.says("index")
             if member.id not in {listed_member.id for listed_member in self.status().members}:
                 return
-            with contextlib.suppress(UserError):  # The command fails while the cluster has no leader.
+            with contextlib.suppress(UserError):  # `cluster/kick` fails while the cluster has no leader.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
                 raise _removal_timeout_error(member.address)
@@ -421,9 +429,9 @@ def _removal_timeout_error(member: str) -> Unreachable:
 
 
 def _create_cluster_file(draft: Path, old: Path, place: ServerAddress) -> None:
-    """Create the database file `draft` for the first member of a new cluster.
+    """Create the database file for the first server of a new cluster, at the path `draft`.
 
-    The data is copied from `old`, which is either a standalone or a clustered database file.
+    The data is copied from the file `old`, which can be a standalone or a clustered database.
     """
     standalone = old
     if is_clustered(old):

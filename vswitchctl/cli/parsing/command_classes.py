@@ -1,4 +1,4 @@
-"""The classes of all commands and groups of commands. They add the behaviour that every command shares."""
+"""Subclasses of Typer's command and group classes, with the behaviour that all CLI commands share."""
 
 from __future__ import annotations
 
@@ -15,13 +15,10 @@ from vswitchctl.cli.parsing.options import command_arguments, take_leading_json
 from vswitchctl.errors import NotFound, UserError
 
 LEADING_JSON: Final = "vswitchctl.leading_json"
-"""The key in `ctx.meta` that records that the user typed `--json` before the name of the command."""
+"""This key is set in `ctx.meta` if `--json` precedes the command, as in `vswitchctl --json status`."""
 
 NAME_IS_TOPOLOGY: Final = ("destroy", "verify", "confirm", "history", "rollback")
-"""The commands in which the parameter `name` names a topology.
-
-A parameter called `topology` names a topology in every command.
-"""
+"""The commands that receive their topology in a parameter called `name` instead of `topology`."""
 
 ACCEPT_DESTROYED: Final = ("history", "rollback", "events", "migrations")
 
@@ -40,10 +37,11 @@ def write_examples(ctx: Any, formatter: Any) -> None:
 
 
 class Command(TyperCommand):
-    """A command that accepts alternative spellings of its arguments.
+    """A CLI command that accepts alternative spellings of its arguments.
 
-    The command accepts `-o json` for `--json`, a topology's file in place of the topology's name, and the
-    word `list` to select all objects.
+    - `-o json` means `--json`.
+    - The path of a topology file can replace the name of the topology.
+    - The word `list`, as in `vswitchctl flows list`, selects all objects.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -85,13 +83,12 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        # No object is named after the argument (for example `list`), so treat the argument as a verb and list
-        # all objects.
+        # The user typed a verb such as `list`, and no object has that name, so list all objects.
         ctx.params[selector] = None
         return super().invoke(ctx)
 
     def _resolve_topologies(self, ctx: Any, skip: str | None) -> None:
-        """Replace the file of a topology by the topology's name in the command's parameters."""
+        """Replace each argument that is the path of a topology file with the name of that topology."""
         for param in self._topology_parameters():
             text = ctx.params.get(param.name)
             if not isinstance(text, str) or param.name == skip:

@@ -1,7 +1,7 @@
-"""Translate the commands that users know from kubectl, Incus and Terraform.
+"""Handle commands that vswitchctl lacks but that users know from kubectl, Incus and Terraform.
 
-A guess is a command that vswitchctl does not have, but that a user may try. A read-only guess is rewritten to
-the right command. A guess that would change something never runs. Its error message names the right command.
+A read-only command is translated: for example, `get vms` runs `show vms`. A command that would change
+something, such as `delete`, fails with an error that names the correct vswitchctl command.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ LISTING_COMMANDS: Final = {
     "meters": "bridge",
     "migrations": "migration",
 }
-"""Maps each command that prints a list to the name of the argument that selects one object."""
+"""The filter argument of each listing command. For example, `flows` can be filtered by `bridge`."""
 
 GROUPS: Final = {
     "acl": ("acl", "list"),
@@ -43,7 +43,7 @@ GROUPS: Final = {
     "pki": ("pki", "show"),
     "import": None,
 }
-"""Maps each command group to the subcommand that lists the group's objects."""
+"""The command that `GROUP list` runs for each command group. For example, `db list` runs `db status`."""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
@@ -131,10 +131,11 @@ SUBCOMMAND_ADVICE: Final = {
 
 
 def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
-    """Return the command line that the user meant. `arguments` begins with the name of the command.
+    """Translate a command in another tool's style, such as `get vms`, into a vswitchctl command.
 
-    Raise UserError with advice for a familiar command that vswitchctl lacks, such as `delete`. Return the
-    arguments unchanged if they need no translation.
+    `arguments` is the command line without the program name. It is returned unchanged if it needs no
+    translation. Raise UserError with advice for a familiar command that cannot be translated, such as
+    `delete`.
     """
     first, *rest = arguments
     if first in GROUPS:
@@ -155,7 +156,7 @@ def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
 
 
 def _translate_noun(noun: str, plural: str, rest: list[str], commands: Collection[str]) -> list[str]:
-    """Translate a command line that begins with an object type, such as `network list`, to `show`."""
+    """Translate a command line such as `network list` into `show networks`."""
     verb = rest[0] if rest else ""
     if verb == "help":
         return ["help", "show"]
@@ -196,9 +197,10 @@ def _count_names(arguments: list[str]) -> int:
 
 
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
-    """Remove a verb such as `list` if it cannot be the name of an object.
+    """Remove a redundant verb from the arguments, so that `events list` means `events`.
 
-    If the verb can be a name, `Command.invoke` looks for an object of that name first.
+    The verb is kept if it could be an object's name. For example, `flows list` could refer to a bridge named
+    "list". `Command.invoke` resolves that ambiguity later.
     """
     if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
         return arguments

@@ -1,6 +1,6 @@
 """Accept the spellings of options that users know from kubectl, Incus and Terraform, such as `-o json`.
 
-An option that a command declares itself always keeps its meaning.
+A command's own options take precedence. For example, `graph -o FILE` still names an output file.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ OPTION_ADVICE: Final = {
 
 
 class Word(NamedTuple):
-    """An option with its value, or a positional argument. `typed` holds the arguments as they were typed."""
+    """One item of a command line: either an option with its value, or a positional argument.
+
+    `typed` holds the user's original input, such as ["-o", "json"].
+    """
 
     option: str | None
     value: str | None
@@ -47,7 +50,10 @@ def declared_options(command: Any) -> dict[str, Any]:
 
 
 def split_words(arguments: Sequence[str], options: dict[str, Any]) -> Iterator[Word]:
-    """Pair each option with its value. Everything from `--` on is returned as one word."""
+    """Split a command line into positional arguments and options with their values.
+
+    The separator `--` and all arguments after it are yielded as a single item.
+    """
     position = 0
     while position < len(arguments):
         text, length = arguments[position], 1
@@ -76,7 +82,10 @@ def _takes_value(option: str, options: dict[str, Any]) -> bool:
 
 
 def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
-    """Return whether the word is a spelling of `--json`. Raise UserError if it asks for another format."""
+    """Return whether an option requests JSON output, as `--json` and `-o json` do.
+
+    Raise UserError if the option requests an unsupported output format.
+    """
     if word.option in JSON_FLAGS:
         return word.value is None
     if word.option not in FORMAT_OPTIONS:
@@ -117,7 +126,10 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
 
 
 def take_leading_json(group: Any, arguments: Sequence[str]) -> tuple[list[str], bool]:
-    """Remove `--json`, in any spelling, from before a subcommand. Return whether the option was present."""
+    """Remove `--json` or an equivalent such as `-o json` if it precedes the subcommand.
+
+    Return the remaining arguments, and whether the user requested JSON output.
+    """
     options = declared_options(group)
     other_options: list[str] = []
     position, wants_json = 0, False

@@ -54,7 +54,7 @@ def _read_nics(site: Site) -> Sequence[Any]:
 
 
 def _node_of(entity: str) -> str:
-    """Return the node name in an entity path, such as 'web1' for 'interfaces/web1:eth0' or 'nodes/web1'."""
+    """Extract the node name, such as 'web1', from a path such as 'interfaces/web1:eth0' or 'nodes/web1'."""
     return entity.partition("/")[2].partition(":")[0]
 
 
@@ -380,12 +380,13 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tokens": Noun("token", _create_reader("/tokens"), names=lambda token: (token.name, token.id)),
 }
-"""Maps the plural name of each object type to its definition.
+"""Defines how `show` reads and prints each object type. The keys are plural names, such as 'networks'.
 
-The entries `nics`, `rules` and `subnets` are used only within the output for other object types.
+The entries `nics`, `rules` and `subnets` are helper tables. For example, `nics` appears in the details of a
+VM.
 """
 
 ENTITIES: Final = Noun(
     "entity", lambda _: (), ("entity", "status", "health", "addresses", "source"), optional=("addresses",)
 )
-"""The definition of the table in which `show topology NAME` lists the topology's objects."""
+"""Defines the table of objects that `show topology NAME` prints."""

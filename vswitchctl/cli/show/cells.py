@@ -40,7 +40,7 @@ def plain_text(value: object) -> str:
 
 
 def settings_text(settings: BaseModel) -> str:
-    """Return the settings that differ from their defaults: 'max_rate in=10mbit out=20mbit, dscp 46'."""
+    """Format the non-default settings as a text such as 'max_rate in=10mbit out=20mbit, dscp 46'."""
     data: dict[str, Any] = settings.model_dump(mode="json", exclude_defaults=True, exclude={"description"})
     texts = (
         " ".join(f"{key}={item}" for key, item in value.items())
@@ -52,7 +52,10 @@ def settings_text(settings: BaseModel) -> str:
 
 
 def generation_text(view: TopologyView) -> object:
-    """Format a topology's generation. If this host lags behind, return a text such as '3 of 4'."""
+    """Format a topology's generation (its version number).
+
+    The text '3 of 4' means that this host has applied generation 3, but generation 4 is the latest.
+    """
     if view.applied == view.generation or view.status == "in-sync":
         return view.generation
     return f"{view.applied} of {view.generation}"
@@ -68,6 +71,9 @@ def nat_target_text(view: NatView) -> str:
 
 
 def vm_status(view: Any) -> object:
-    """Return the combined status of a VM's NICs. The first status other than 'in-sync' takes precedence."""
+    """Return the status of a VM's first out-of-sync NIC, or 'in-sync' if all its NICs are in sync.
+
+    Return 'not declared' if none of the NICs is in a topology.
+    """
     statuses = [nic.status for nic in view.nics if nic.status is not None]
     return min(statuses, key=lambda status: status == "in-sync", default="not declared")

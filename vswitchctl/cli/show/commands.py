@@ -1,4 +1,4 @@
-"""Delegate `show flows`, `show events` and similar commands to the dedicated command for those objects."""
+"""Redirect `show flows` to the `flows` command, `show events` to the `events` command, and so on."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from vswitchctl.errors import UserError
 
 
 class Command(NamedTuple):
-    """The command function that `show` delegates to.
+    """Identifies the Python function that handles a command such as `show flows NAME`.
 
-    `name_parameter` receives the NAME argument of `show`.
+    `name_parameter` is the function's parameter that receives NAME.
     """
 
     module: str
@@ -35,7 +35,10 @@ COMMANDS: Final = {
 
 
 def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str | None, json: bool) -> None:
-    """Run the dedicated command for an object type. The `--host` option is passed on through `ctx`."""
+    """Redirect a command such as `show flows` to its equivalent, `vswitchctl flows`.
+
+    The `--host` option is passed on through `ctx`.
+    """
     # Events are filtered by a path such as nodes/web1, so a plain name would never match.
     if plural == "events" and name is not None and "/" not in name:
         raise UserError(

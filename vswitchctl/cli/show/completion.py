@@ -41,12 +41,15 @@ _COMPLETERS: Final[dict[str, complete.Completer]] = {
 
 
 def complete_noun(incomplete: str) -> list[str]:
-    """Complete an object type. Offer other spellings only if no plural name matches."""
+    """Return shell completions for the object type in a `show` command.
+
+    Prefer plural names such as 'addresses'. Offer aliases such as 'ip' only if no plural name matches.
+    """
     plurals = [noun for noun in SPELLINGS if noun.startswith(incomplete)]
     return plurals or [spelling for spelling in NOUNS if spelling.startswith(incomplete)]
 
 
 def complete_name(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Complete the name of an object whose type the user has already entered."""
+    """Return shell completions for NAME in the command `show TYPE NAME`."""
     completer = _COMPLETERS.get(NOUNS.get(str(ctx.params.get("noun")), ""))
     return completer(ctx, incomplete) if completer else []

@@ -26,20 +26,26 @@ OMITTED_FIELDS: Final = frozenset({"entity", "time", "floating", "forwards"})
 """The fields that the text output omits, because they are internal or appear in a separate section."""
 
 ENTITY_SECTIONS: Final = {"bridges": "nodes", "links": "links", "tenants": "tenants", "hosts": "hosts"}
-"""Maps each object type without a `source` field to the section of the topology file that declares it."""
+"""The section of the topology file that declares each object type. For example, bridges are under `nodes`.
+
+`show` uses this table to find the file and line of an object that has no `source` field.
+"""
 
 MAX_CHOICES: Final = 8
 
 
 class Match(NamedTuple):
-    """An object that matches the requested name, and the plural name of the object's type."""
+    """A search result: an object with the requested name, and its type (such as 'networks')."""
 
     plural: str
     view: Any
 
 
 def print_matches(site: Site, name: str, matches: Sequence[Match], json: bool) -> None:
-    """Print every object that has the name. JSON output is one object, so it requires a unique name."""
+    """Print the details of every object that matches `name`.
+
+    Raise UserError if JSON output is requested and several objects match.
+    """
     if json and len(matches) > 1:
         commands = [_command_for(match) for match in matches[:MAX_CHOICES]]
         if len(matches) > MAX_CHOICES:
@@ -77,7 +83,7 @@ def print_topology(site: Site, name: str, json: bool) -> None:
 
 
 def _command_for(match: Match) -> str:
-    """Return the command that shows only this object."""
+    """Return a `vswitchctl show` command line that selects the given object unambiguously."""
     view = match.view
     name = getattr(view, "uuid", "") or next(iter(CATALOG[match.plural].names(view)))
     prefix = f"{view.topology}/" if getattr(view, "topology", "") else ""
@@ -134,7 +140,7 @@ def _print_details(site: Site, match: Match) -> None:
     width, terminal = max(len(title) for title, _ in lines) + 1, console()
     for title, text in lines:
         terminal.print(Text.assemble((title.ljust(width), "bold"), text), soft_wrap=True)
-    # A column that would only repeat the object's own name is left out.
+    # In the tables of related objects, omit columns that repeat the main object's name or topology.
     repeated = ("topology", CATALOG[match.plural].label) if hasattr(match.view, "topology") else ()
     for plural, views in related.items():
         print_text("")
@@ -146,14 +152,14 @@ def _print_details(site: Site, match: Match) -> None:
 
 
 def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str, object]:
-    """Return the fields of an object for the text output, with the name first and the source line last."""
+    """Return the fields to print for an object, starting with its name and ending with its 'file:line'."""
     noun, view = CATALOG[match.plural], match.view
     fields: dict[str, object] = {"name": next(iter(noun.names(view))), **dict(view)}
     if match.plural == "vms":
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
     omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
-    # For a port, show the `entity` field, which names the link or network that the port serves.
+    # The details of a port include the link or network that the port serves (the field `entity`).
     if match.plural == "ports":
         omitted.remove("entity")
     if not fields.get("domain"):

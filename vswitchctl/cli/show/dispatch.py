@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
-"""The object types whose list shows another type of object. For example, `show acls` lists ACL rules."""
+"""Overrides what `show` lists: `show acls` lists ACL rules, and `show addresses` lists subnets."""
 
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
-"""The wording of the message for an empty list, such as 'no VMs', if the plural name would be unclear."""
+"""The word to print in the message for an empty list. For example, `show vms` prints 'no VMs'."""
 
 SEARCH_ORDER: Final = (
     ("topologies", "hosts", "tenants", "networks", "routers", "acls", "groups", "qos", "nodes"),
@@ -33,7 +33,10 @@ SEARCH_ORDER: Final = (
     ("interfaces", "portgroups"),
     ("ports", "links"),
 )
-"""The object types that `show NAME` searches, in groups. The search stops at the first group with a match."""
+"""The order in which `show NAME` searches the object types.
+
+The types in one inner tuple are searched together. The search stops after the first tuple that has a match.
+"""
 
 
 def show_objects(ctx: typer.Context, site: Site, word: str, name: str | None, json: bool) -> None:
@@ -76,7 +79,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
             _print_list(site, plural, selected, json, f"{EMPTY_LISTS.get(plural, plural)} for '{name}'")
             return
     matches = [Match(plural, view) for view in selected]
-    # If the VM's host is down, the VM can still be found as a node of the topology.
+    # If a VM is not found, for example because its host is down, look for its declaration in the topology.
     if plural == "vms" and not matches:
         matches = [match for match in _search(site, "nodes", name) if match.view.kind == "vm"]
     if matches:
@@ -105,7 +108,10 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
 
 
 def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
-    """Return whether `name` is an existing network or router, for which an empty table is not an error."""
+    """Return whether `name` is an existing network or router.
+
+    This check lets `show nat ROUTER` distinguish a router without NAT entries from an unknown router.
+    """
     owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
     return owner is not None and bool(_search(site, owner, name))
 
@@ -143,7 +149,7 @@ def _search_all(site: Site, name: str) -> list[Match]:
     for group in SEARCH_ORDER:
         if matches := [match for plural in group for match in _search(site, plural, name)]:
             break
-    # Replace each matching VM node with libvirt's record of that VM, which has more details.
+    # If the name belongs to a VM, prefer libvirt's record, which has more details than the topology.
     if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
         vms = _search(site, "vms", name)
         nics = {(nic.topology, nic.entity.partition(":")[0]) for vm in vms for nic in vm.view.nics}
@@ -161,9 +167,10 @@ def _search(site: Site, plural: str, name: str) -> list[Match]:
 
 
 def _read_if_available(site: Site, plural: str) -> Sequence[Any]:
-    """Return the objects of one type, or nothing if the hosts or VMs cannot be listed.
+    """Return all objects of one type, ignoring expected failures to list hosts or VMs.
 
-    A tenant is not allowed to list hosts, and a host without libvirt cannot list VMs.
+    A tenant is not allowed to list hosts, and a host without libvirt cannot list VMs. In these cases, the
+    result is empty.
     """
     try:
         return CATALOG[plural].read(site)

@@ -14,14 +14,14 @@ from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, Por
 _Key = tuple[str, ...]
 
 _PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhcp"})
-"""The kinds of components whose faults count against the health of their host.
+"""A fault in one of these components makes the host itself unhealthy.
 
-Other faults, such as an unreachable next hop, are not faults of the host that observes them.
+An external fault, such as an unreachable next hop, does not affect the host's health.
 """
 
 
 class HealthIndex:
-    """The health reports of network components, indexed by the objects to which the components belong."""
+    """A lookup table that finds the health reports for a host, network, VM or other object."""
 
     def __init__(self, parts: Iterable[HealthView]) -> None:
         self._parts: dict[_Key, list[HealthView]] = defaultdict(list)
@@ -30,10 +30,9 @@ class HealthIndex:
                 self._parts[key].append(part)
 
     def health_of(self, view: Any, topology: str = "") -> HealthView | None:
-        """Return the worst health among an object's components, or None if no component has a report.
+        """Return the worst health report that applies to an object, or None if there is no report.
 
-        If `view` is an EntityStatus, the caller must pass `topology`, because that model has no topology
-        field.
+        Pass `topology` if the object has no topology field of its own, as is the case for EntityStatus.
         """
         worst = worst_health(
             part for key in _keys_of_view(view, topology) for part in self._parts.get(key, ())
@@ -49,7 +48,7 @@ class HealthIndex:
 
 
 def _works_without(view: Any, part: HealthView) -> bool:
-    """Return whether the object can still carry some traffic while the component `part` is down."""
+    """Return whether an object, such as a network, can still carry some traffic when a component fails."""
     entity = getattr(view, "entity", "")
     has_many_parts = isinstance(view, HostView | TopologyView) or entity.startswith(("networks/", "routers/"))
     return has_many_parts and part.kind != "switch"
@@ -89,7 +88,7 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
         yield "entity", view.topology, f"links/{view.name}"
         yield from (("endpoint", view.host, view.topology, end) for end in (view.a, view.b))
         yield from (("port", view.host, device) for device in re.findall(r"[\w.-]+", view.devices))
-    # Detect a VmView by its attribute, because the module of that class is slow to import.
+    # Recognize a VM by its `nics` attribute, because importing the class VmView would be slow.
     elif hasattr(view, "nics"):
         yield from (("entity", nic.topology, nic.entity) for nic in view.nics if nic.entity)
     elif hasattr(view, "entity"):

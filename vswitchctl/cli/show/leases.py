@@ -1,7 +1,7 @@
-"""Determine which DHCP leases are in use, by combining the assigned addresses with the health of the VMs.
+"""Determine which DHCP leases the VMs are using.
 
-Each host probes the addresses of its VMs. A lease counts as taken if the VM replies at the address that DHCP
-offers to the VM.
+Each host probes the IP addresses that DHCP offers to its VMs. If a VM replies at its address, the lease is
+shown as 'taken'.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ LeaseState = Literal["", "taken", "not taken", "inactive", "unknown"]
 
 
 class LeasedAddress(AddressView):
-    """An address with the state of its lease. The state is empty unless DHCP offers the address to a VM."""
+    """An IP address and its DHCP lease state. Only addresses that DHCP offers to VMs have a lease state."""
 
     lease: LeaseState = ""
     lease_reason: str = ""
 
 
 class LeasedSubnet(SubnetView):
-    """A subnet with the number of leases that VMs have taken."""
+    """A subnet with the number of DHCP leases that VMs are using."""
 
     leased: int = 0
 
@@ -55,14 +55,17 @@ def read_subnets(site: Site) -> list[LeasedSubnet]:
 
 
 def lease_state(address: str, part: HealthView | None) -> LeaseState:
-    """Return the state of a lease. `part` is the health of the VM's interface, if its host reported it."""
+    """Derive the state of a VM's DHCP lease from the health report for the VM's interface.
+
+    `part` is the report, or None if the VM's host has not sent a report.
+    """
     if part is None or part.health in (Health.UNKNOWN, Health.UNCHECKED):
         return "unknown"
     if part.health is Health.INACTIVE:
         return "inactive"
     if part.health is Health.OK:
         return "taken"
-    # The lease is still taken if the fault affects only large packets or only the other IP version.
+    # A lease counts as in use if only large packets are lost, or if only a different IP version fails.
     for blockage in part.blocks:
         if blockage.ip_version:
             return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"

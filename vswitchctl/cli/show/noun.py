@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 Reader = Callable[["Site"], Sequence[Any]]
 Relation = Callable[[Any, Any], bool]
-"""A function that returns whether its second argument belongs to its first, such as a port to a bridge."""
+"""A function (parent, child) that returns whether the child belongs to the parent, as a port to a bridge."""
 
 
 def own_name(view: Any) -> Iterable[str]:
@@ -20,15 +20,17 @@ def own_name(view: Any) -> Iterable[str]:
 
 @dataclass(frozen=True)
 class Noun:
-    """The definition of one type of object that `show` can print, such as networks.
+    """Defines how `show` prints one type of object, such as networks.
 
-    `label` is the singular name for messages. Each item of `columns` is a field of the object, a key of
-    `cells`, or `health`. A column in `optional` is omitted if all its cells are empty. `names` returns the
-    names that select an object, with the primary name first. `related` maps other object types to a function
-    that selects the objects to list in the details. `print_list` replaces the standard table.
-
-    If `is_table` is true, a name filters the rows of the table instead of selecting one object. `no_match` is
-    a custom error message for a name that matches nothing, with `{}` as the placeholder for the name.
+    - `label` is the singular name of the type, for messages.
+    - `columns` lists the table columns. Most columns show the object's field of the same name.
+    - `optional` lists the columns to hide when they are empty.
+    - `cells` holds the functions that fill computed columns.
+    - `names` returns an object's primary name, followed by its aliases.
+    - `related` defines the extra tables in the detailed view, such as a router's routes.
+    - `print_list` is a custom function that prints the list instead of the standard table.
+    - `no_match` is a custom "not found" message, in which `{}` stands for the name.
+    - `is_table` makes `show TYPE NAME` print all matching rows instead of a detailed view.
     """
 
     label: str
@@ -48,12 +50,12 @@ class Noun:
         return "health" in self.columns and not self.is_table
 
     def all_names(self, view: Any) -> list[str]:
-        """Return the names of an object, each also with the prefix 'TOPOLOGY/'."""
+        """Return all names of an object, in both forms: 'NAME' and 'TOPOLOGY/NAME'."""
         names = [name for name in self.names(view) if name]
         return [*names, *(f"{topology}/{name}" for topology in topologies_of(view) for name in names)]
 
     def select(self, views: Iterable[Any], name: str) -> list[Any]:
-        """Return the objects with the given name. A match of the primary name overrides alias matches."""
+        """Return the objects with the given name. Prefer matches by primary name to matches by alias."""
         matches = [view for view in views if name in self.all_names(view)]
         exact = [view for view in matches if name == next(iter(self.names(view)))]
         return matches if self.is_table else exact or matches

@@ -36,19 +36,19 @@ LIST_VIEWS = {
     "/topologies": "vswitchctl.model.views.inventory:TopologyView",
     "/vms": "vswitchctl.model.views.vms:VmView",
 }
-"""Maps each API route to the model of its list items. A test compares this table with the API.
+"""The pydantic model of the items that each API route returns. A test compares this table with the API.
 
-A model is imported only when its list is requested, because each import slows the start of `show`.
+The models are imported on demand, because each import slows the start of `show`.
 """
 
 WITHOUT_TOPOLOGY_FILTER = frozenset({"/topologies", "/hosts", "/tokens"})
 
 
 class Site:
-    """The objects of all topologies, or of the topology that `--topology` selects."""
+    """Fetches and caches the daemon's lists of networks, VMs and other objects, filtered by `--topology`."""
 
     def __init__(self, client: Client, topology: str | None, missing_hosts: dict[str, str]) -> None:
-        """Create an empty cache of lists. The client adds each unreachable host to `missing_hosts`."""
+        """Start with an empty cache. The API client records unreachable hosts in `missing_hosts`."""
         self.client = client
         self.missing_hosts = missing_hosts
         self._topology_argument = topology

@@ -61,7 +61,7 @@ def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
 
 
 def missing_hosts_text(site: Site) -> str:
-    """Return a suffix for a 'not found' error that names the hosts that did not reply, if any."""
+    """Return a note about unreachable hosts to append to a 'not found' error, or an empty string."""
     from vswitchctl.topology.similar_names import list_some
 
     hosts = sorted(site.missing_hosts.keys() - {"*"})

@@ -1,4 +1,4 @@
-"""Print a list of objects as a table or as JSON, with their status, their health and the reasons for both."""
+"""Print the objects that `show` lists as a table or as JSON, and explain any problems that they have."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ MAX_NAMED: Final = 3
 
 
 def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthView | None:
-    """Return the health of an object, or None if it has none. `topology` is needed for an EntityStatus."""
+    """Return the health report for an object, or None if there is no report.
+
+    Pass `topology` if the object has no topology field of its own, as is the case for EntityStatus.
+    """
     if hasattr(view, "is_fault"):
         return view  # type: ignore[no-any-return]
     return site.health.health_of(view, topology) if noun.has_health else None
@@ -82,7 +85,7 @@ def _print_status_reasons(views: Sequence[Any]) -> None:
 
 
 def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
-    """Print the reason of each fault once."""
+    """Print why the listed objects are unhealthy, without repeating any reason."""
     from rich.text import Text
 
     faults = {(part.health, part.reason): None for part in health if part and part.is_fault and part.reason}

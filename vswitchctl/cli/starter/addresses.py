@@ -19,9 +19,9 @@ EXAMPLE_SUBNETS: Final = tuple(map(IPv4Network, ("198.51.100.0/24", "203.0.113.0
 """RFC 5737 reserves these subnets for documentation."""
 
 MIN_ROUTE_PREFIX: Final = 8
-"""The shortest prefix length at which a route marks its destination subnet as used.
+"""When `init` looks for unused subnets, it ignores routes with a prefix shorter than this length.
 
-A route with a shorter prefix, such as a VPN's 0.0.0.0/1, is treated as a default route.
+A very broad route, such as a VPN's 0.0.0.0/1, is effectively a default route.
 """
 
 TOP_ADDRESSES: Final = 5
@@ -40,10 +40,10 @@ class Outside:
 
 
 def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outside | None:
-    """Return the router's outside address and next hop, or None if no address can be proposed.
+    """Choose the virtual router's address and next hop in the external network.
 
-    If the options name no subnet, the subnet of `lan_device` is used. Raise UserError if the options are
-    inconsistent.
+    The subnet comes from the command-line options, or else from the host's device `lan_device`. Return None
+    if no address can be proposed. Raise UserError if the options are inconsistent.
     """
     subnet = _requested_subnet(request, host) or _subnet_of(lan_device, host)
     if subnet is None:
@@ -70,7 +70,7 @@ def choose_outside(request: Request, host: HostNetwork, lan_device: str) -> Outs
 
 
 def example_outside(host: HostNetwork) -> Outside:
-    """Return addresses from a documentation subnet, which the user must replace."""
+    """Return a placeholder router address and next hop (RFC 5737), which the user must replace."""
     subnet = example_subnet(host)
     return Outside(
         IPv4Interface((subnet[10], subnet.prefixlen)),
@@ -83,12 +83,18 @@ def example_outside(host: HostNetwork) -> Outside:
 
 
 def example_subnet(host: HostNetwork, taken: Sequence[IPv4Network] = ()) -> IPv4Network:
-    """Return a documentation subnet (RFC 5737). Avoid `taken` and the host's subnets if possible."""
+    """Return a documentation subnet (RFC 5737) to use as a placeholder.
+
+    If possible, the subnet overlaps neither the host's subnets nor the subnets in `taken`.
+    """
     return next(_unused_subnets(EXAMPLE_SUBNETS, [*taken, *_host_subnets(host)]), EXAMPLE_SUBNETS[-1])
 
 
 def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) -> list[IPv4Network]:
-    """Return private /24 subnets that overlap neither `taken` nor the host's subnets and routes."""
+    """Choose private /24 subnets for the VMs.
+
+    The chosen subnets do not overlap the host's subnets, the host's routes or the subnets in `taken`.
+    """
     candidates = chain(
         (IPv4Network(f"10.{number}.0.0/24") for number in range(1, 256)),
         *(private.subnets(new_prefix=24) for private in PRIVATE_RANGES[1:]),
@@ -132,7 +138,7 @@ def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None
 
 
 def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
-    """Return a subnet of the device, and prefer the subnet that has a router."""
+    """Return one of the device's subnets, preferably the subnet that contains a default gateway."""
     interface = host.interface(device)
     subnets = [address.network for address in interface.addresses] if interface is not None else []
     subnets.sort(key=lambda subnet: _router_in(subnet, host) is None)
@@ -145,10 +151,9 @@ def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
 
 
 def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
-    """Return the address of the router that the host uses in the subnet.
+    """Return the host's default gateway in the subnet, or None if no gateway is known.
 
-    If there is no such router and the subnet is on a Linux bridge such as virbr0, the host itself is the
-    router.
+    If the subnet is on a Linux bridge such as virbr0, fall back to the host's own address on that bridge.
     """
     bridges = (interface for interface in host.interfaces if interface.kind == "bridge")
     own_addresses = (address.ip for bridge in bridges for address in bridge.addresses if address.ip in subnet)

@@ -10,7 +10,11 @@ from vswitchctl.errors import UserError
 
 
 def check_target(file: Path, *, force: bool) -> None:
-    """Raise UserError if the output path is unusable, is not a YAML name, or exists without `force`."""
+    """Raise UserError if `init` cannot write the topology to this path.
+
+    The file name must end in .yaml or .yml, and its directory must exist. An existing file is accepted only
+    if `force` is true.
+    """
     if file.is_dir():
         raise UserError(
             f"{file} is a directory", f"give the path of a file, such as {file / 'topology.yaml'}"
@@ -77,5 +81,5 @@ def write_schema(file: Path, *, force: bool) -> str:
 
 
 def shell_word(file: Path) -> str:
-    """Return a path as one shell word that a command cannot mistake for an option."""
+    """Quote a path for the shell. Prefix './' if the path begins with '-' and would look like an option."""
     return shlex.quote(f"./{file}" if str(file).startswith("-") else str(file))

@@ -35,11 +35,11 @@ def choose_hosts(
 ) -> SiteHosts:
     """Choose the hosts for a new topology file.
 
-    The function uses the hosts from --hosts if that option is given, and otherwise the hosts of the cluster.
-    Without a cluster, the function uses this host and two example hosts.
+    The hosts come from the option --hosts, or else from the cluster. Without a cluster, the file lists this
+    host and two example hosts.
 
-    `cluster` maps each host that the daemon knows to its address. Example addresses avoid the subnets in
-    `taken`. Raise UserError if there are not enough example addresses.
+    If a host's tunnel address is unknown, the host gets an example address outside the subnets in `taken`.
+    Raise UserError if there are not enough example addresses.
     """
     names, checks = list(request.hosts or filter(is_name, cluster)), []
     if not request.hosts and len(names) < 2:
@@ -79,9 +79,9 @@ def choose_hosts(
 
 
 def _own_address(request: Request, host: HostNetwork) -> str:
-    """Return the host's address on the underlay device.
+    """Return this host's IP address on the device that will carry the tunnels.
 
-    If the request names no underlay device, the function uses the device of the default route.
+    The option --underlay names that device. Without the option, the device of the default route is used.
     """
     devices = [request.underlay] if request.underlay else [route.device for route in host.default_routes]
     interfaces = filter(None, map(host.interface, devices))

@@ -35,7 +35,10 @@ ADD_UPLINK: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """The values that `init` fills into a template. `uplink` and `outside` are both set or both None."""
+    """The values that `init` writes into a new topology file.
+
+    If the topology has no external connection, both `uplink` and `outside` are None. Otherwise, both are set.
+    """
 
     request: Request
     subnets: tuple[IPv4Network, ...]
@@ -90,7 +93,7 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
 def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
     if request.outside_address is not None or request.next_hop is not None:
         return choose_outside(request, host, "")
-    # The host's untagged subnet does not reveal the subnet of a VLAN, so use example addresses.
+    # The subnets of a trunk's VLANs cannot be derived from the host's own subnet, so use example addresses.
     if request.template is Template.TRUNK:
         return example_outside(host)
     if uplink.lan_device:
@@ -122,8 +125,8 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
 
 
 def _bridge_name(topology: str, host: HostNetwork) -> str:
-    """Return a bridge name that is short enough for a device, and that no NIC or Linux bridge uses."""
-    # Ignore the names of Open vSwitch bridges, because an earlier apply may have created the bridge.
+    """Return a bridge name that fits Linux's length limit and does not clash with a NIC or Linux bridge."""
+    # An Open vSwitch bridge with the same name is no conflict, because an earlier `apply` may have made it.
     used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
     name = f"br-{topology}"
     if len(name) <= IFNAME_MAX and name not in used:

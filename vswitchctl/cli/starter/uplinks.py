@@ -1,8 +1,9 @@
 """Choose a network device for the uplink without disconnecting the host.
 
-The kernel datapath takes over an uplink's device, so `shared_with_host` moves the host's addresses to another
-device. A DHCP client stays on the old device, so the host would lose its address when the lease expires. The
-userspace datapath only copies frames, so that datapath is the safe choice for a device that uses DHCP.
+Sharing a NIC with the host is risky if the host uses DHCP. With the Open vSwitch kernel datapath, the host's
+addresses must move from the NIC to an internal port. The DHCP client stays on the NIC, so the host loses its
+address when the lease expires. The userspace datapath avoids this problem, because it only copies frames and
+leaves the addresses on the NIC.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ from vswitchctl.model.state.host_network import HostInterface, HostNetwork
 from vswitchctl.model.state.link_state import LinkState
 
 UPLINK_KINDS: Final = frozenset({"", "bond", "team", "vlan", "veth", "dsa", "bridge"})
-"""The Linux link kinds that connect to a LAN and can send from any MAC address. "" means a physical NIC."""
+"""The Linux device types that can be an uplink. The empty string stands for a physical NIC.
+
+An uplink must connect to a LAN and be able to send frames from any MAC address.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,26 +34,27 @@ class UplinkChoice:
     userspace: bool = False
     """True if the host's addresses must stay on the device, which requires the userspace datapath."""
     lan_device: str = ""
-    """The device on which the host has its own address in the uplink's LAN, if that is known."""
+    """The device that holds the host's IP address in the uplink's LAN. The string is empty if unknown."""
     check: str = ""
     """A note that says what the user must check about the device."""
 
 
 def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
-    """Return the device from --interface, or else the best safe device for the uplink, or else None.
+    """Choose the network device for the uplink, or return None if no device is safe to use.
 
-    Raise UserError if the requested device cannot be an uplink.
+    The option --interface overrides the automatic choice. Raise UserError if that option names a device that
+    cannot be an uplink.
     """
     if request.interface is not None:
         return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    # Prefer a veth device whose peer is in a Linux bridge, because such a pair was created as an uplink. Any
-    # other veth device is less likely to be the uplink than a bond or a NIC.
+    # Prefer a veth device whose peer is in a Linux bridge, because that pair was created as an uplink.
+    # Bonds and NICs rank above veth devices that do not lead to a Linux bridge.
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _build_choice(free[0], request.template, host, proposed=True)
-    # Do not share the device of the default route, because that device carries the tunnels.
+    # In an overlay, the default route's device carries the tunnels, so do not propose it as the uplink.
     if request.template is Template.OVERLAY:
         return None
     for route in host.default_routes:
