@@ -22,7 +22,7 @@ VARIABLE: Final = "VSWITCHCTL_CONFIG"
 PREFIX: Final = "VSWITCHCTL_"
 
 CLIENT: Final = ("url", "token_file", "ca_file")
-"""These settings are command-line options with an environment variable. The daemon does not use them."""
+"""Only the command-line client uses these settings. Each is also a command-line option."""
 
 _LINE: Final = re.compile(r"(?:export\s+)?(?P<name>[\w-]+)\s*=\s*(?P<value>.*)", re.ASCII)
 _QUOTED: Final = re.compile(r"""(["'])(?P<text>.*)\1\s*(?:#.*)?""")

@@ -1,4 +1,4 @@
-"""Escapes the characters that a terminal would execute, or that would forge or reorder a line.
+"""Escape control characters, so that untrusted text cannot control a terminal or forge lines.
 
 Names, labels, descriptions and file names come from users and from other programs. The command line
 (cli/common/output.py) and the log (logs.py) pass all text through this module before they write it.
@@ -10,41 +10,40 @@ import re
 from typing import Final
 
 _UNSAFE_IN_DOCUMENTS: Final = (
-    r"\x00-\x08\x0b-\x1f"  # C0 controls, except for tab and newline
-    r"\x7f-\x9f"  # DEL and C1 controls
-    r"\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # Unicode's property Bidi_Control
-    r"\u2028\u2029"  # line and paragraph separators
-    r"\ud800-\udfff"  # surrogates, which stand for the bytes of a file name that are not UTF-8
+    r"\x00-\x08\x0b-\x1f"  # These are the C0 control characters, except for tab and newline.
+    r"\x7f-\x9f"  # These are DEL and the C1 control characters.
+    r"\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # Bidi_Control characters change the text direction.
+    r"\u2028\u2029"  # These are Unicode's line and paragraph separators.
+    r"\ud800-\udfff"  # Python uses these surrogates for the non-UTF-8 bytes in a file name.
 )
 _IN_DOCUMENT: Final = re.compile(f"[{_UNSAFE_IN_DOCUMENTS}]")
 _IN_LINE: Final = re.compile(rf"[\t\n{_UNSAFE_IN_DOCUMENTS}]")
 
 
 def escape_line(text: str) -> str:
-    """Return the text as one line, with each control character written as a JSON escape.
+    """Return the text as one line, with each control character written as a JSON escape sequence.
 
-    If the text is JSON, its values therefore do not change. Escaping a text twice has the same result as
-    escaping it once.
+    JSON text still parses to the same values. Escaping a text a second time changes nothing.
     """
     return _IN_LINE.sub(_as_json_escape, text)
 
 
 def escape_document(text: str) -> str:
-    """Escape the text like `escape_line`, but keep its newlines and tabs.
+    """Replace all control characters except newlines and tabs with JSON escape sequences.
 
-    The values in a JSON document do not change. The values in a YAML document do not change if every value
-    for which `needs_escaping` is true is in double quotes.
+    A JSON document still parses to the same values. The same holds for YAML, if all strings with control
+    characters are in double quotes.
     """
     return _IN_DOCUMENT.sub(_as_json_escape, text)
 
 
 def needs_escaping(text: str) -> bool:
-    """Check whether `escape_document` would change the text."""
+    """Check whether the text contains control characters other than newlines and tabs."""
     return _IN_DOCUMENT.search(text) is not None
 
 
 def escape_markup(text: str) -> str:
-    """Escape an XML or DOT document with character references, which do not change its values."""
+    """Replace the control characters in an XML or DOT document with numeric character references."""
     return _IN_DOCUMENT.sub(_as_character_reference, text)
 
 

@@ -1,4 +1,4 @@
-"""Check this host's database server periodically for damage that other members cannot detect."""
+"""Check this host's database server periodically for damage that other hosts cannot detect."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CHECK_INTERVAL = scaled(30.0)
 """The database server is checked at this interval. Each check reads the whole Raft log."""
 
 RETRY_INTERVAL = scaled(3.0)
-"""This shorter check interval applies while the server does not reply, as during a restart."""
+"""The seconds between checks while the database server does not reply, as during a restart."""
 
 
 REPLY_TIMEOUT = scaled(3.0)
@@ -38,7 +38,7 @@ class LocalMemberMonitor(Worker):
         self._problems: tuple[str, ...] = ()
 
     def problems(self) -> tuple[str, ...]:
-        """Return a message for each fault that the last check found."""
+        """Return a message for each fault that the last check of the database server found."""
         return self._problems
 
     def look(self) -> float:
@@ -52,7 +52,7 @@ class LocalMemberMonitor(Worker):
 
     def _check(self) -> tuple[tuple[str, ...], float]:
         try:
-            # Check the membership every time, because this host may join a cluster later.
+            # Check each time whether this host is a cluster member, because it may join later.
             has_server = self._member.here
             faults = find_local_faults(self._member.status()) if has_server else ()
             return tuple(fault.found for fault in faults), CHECK_INTERVAL

@@ -32,9 +32,10 @@ Connecting takes milliseconds within a site, and a lost SYN is resent after one 
 """
 
 LIST_TIMEOUT = scaled(50.0)
-"""Another host has this many seconds to transfer a complete list.
+"""The timeout in seconds for downloading a list, such as a list of flows, from another host.
 
-The value is below the 60 seconds for which this daemon's own client waits.
+The client that requested the list from this daemon gives up after 60 seconds, so this timeout must be
+shorter.
 """
 
 DEAD_HOST_TIMEOUT = scaled(5.0)
@@ -55,10 +56,10 @@ The connection is closed if data or a keepalive probe stays unacknowledged for D
 """
 
 MAX_SMALL_BODY_BYTES = 1 << 15
-"""Only request bodies of up to this many bytes use a connection with TCP_USER_TIMEOUT.
+"""The maximum size of a request body that is sent on a connection with TCP_USER_TIMEOUT.
 
-The kernel of every host buffers this much data before the daemon reads it. A larger body may have to wait for
-a busy daemon, and TCP_USER_TIMEOUT would treat that wait like a dead host (see tcp(7)).
+A body of this size fits into the receiver's kernel buffer. A larger body may stall while the receiving daemon
+is busy. TCP_USER_TIMEOUT would then close the connection although the host is alive (see tcp(7)).
 """
 
 IDLE_TIMEOUT = 4.0
@@ -109,8 +110,9 @@ class Peers:
     ) -> None:
         """Create a client that authenticates with the host certificate in the directory `pki`.
 
-        `hosts` returns all hosts in the intent database. `addressed` returns the same hosts without their
-        applied state. `addressed` must not block, because it is called during live migration.
+        - `hosts` returns the full database record of each host.
+        - `addressed` returns shorter records, which are used to look up host addresses. This callback must
+          not block, because it is called during live migration.
         """
         self.host = host
         self._hosts = hosts
@@ -133,15 +135,15 @@ class Peers:
         return self._hosts()
 
     def ask_all(self, question: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
-        """Send a list request to `hosts` in parallel. The default is all other hosts.
+        """Request a list from several hosts in parallel, by default from all remote hosts.
 
-        Raises Unreachable if the hosts cannot be read from the database.
+        Raises Unreachable if the host names cannot be read from the database.
         """
         recipients = self._addressed().keys() - {self.host} if hosts is None else hosts
         return {host: self._threads.submit(self.ask, host, question) for host in sorted(recipients)}
 
     def ask(self, host: str, question: PeerRequest) -> Reply:
-        """Request a list from `host` and read the whole reply.
+        """Request a list, such as a list of flows, from a remote host and read the whole reply.
 
         Raises Unreachable, or the error that the remote daemon reports.
         """

@@ -13,18 +13,19 @@ from vswitchctl.time_scale import scaled
 REPLY_TIMEOUT = scaled(0.5)
 """The database server must report its quorum status within this many seconds.
 
-The timeout is short because an error message to the user waits for the result.
+The timeout is short, because the check delays an error message that the user is waiting for.
 """
 
 
 def has_lost_quorum(remote: str, database: str) -> bool:
     """Check whether the database server at the Unix socket `remote` has lost its quorum.
 
-    Returns False if the server does not reply.
+    Return False if the server does not reply.
 
-    This function counts the reachable members, because the column `connected` in the _Server database becomes
-    false only after an election has failed. That takes up to two election timers until the leader steps down,
-    and two more for the election (raft_run in ovsdb/raft.c of Open vSwitch).
+    This function counts the reachable cluster members. The column `connected` in the _Server database would
+    show the loss too late, because it changes only after a failed election. The leader needs up to two
+    election timeouts to step down, and the election needs two more (raft_run in ovsdb/raft.c of Open
+    vSwitch).
     """
     if not remote.startswith(UNIX):
         return False
@@ -32,7 +33,7 @@ def has_lost_quorum(remote: str, database: str) -> bool:
     control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")
     try:
         status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], REPLY_TIMEOUT)))
-    # The database is not clustered, or vswitchctl did not start the server.
+    # The query fails if the database is not clustered, or if vswitchctl did not start the server.
     except (CallFailed, CallRefused, InternalError):
         return False
     return 2 * sum(member.reachable for member in status.members) <= len(status.members)

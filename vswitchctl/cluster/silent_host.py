@@ -9,7 +9,7 @@ from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def silent_host(host: str, error: VswitchctlError) -> HealthView:
-    """Return the health of a host whose daemon did not reply to a request for its health."""
+    """Build the health report for a host whose daemon did not return a report of its own."""
     view = partial(HealthView, host=host, kind="host", name=host)
     # NotFound means that the daemon replied, but its API does not have the route for health requests.
     if isinstance(error, NotFound):

@@ -9,16 +9,19 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.views.database import MemberView
 
 MAX_SILENT_ELECTION_TIMERS = 2
-"""A member counts as unreachable if it sends no message for this many election timer periods.
+"""A Raft cluster member counts as unreachable after this many election timeouts of silence.
 
-A leader sends three messages in each period.
+A leader sends three messages per election timeout.
 """
 
 _SERVER = re.compile(r"(?P<id>[0-9a-f]{4}) \([0-9a-f]{4} at (?P<address>\S+)\)(?P<rest>.*)")
 _SILENCE = re.compile(r"last msg ([0-9]+) ms ago")
 _MATCH = re.compile(r"match_index=([0-9]+)")
 _CONNECTION = re.compile(r"(?<!\()(?:<-|->)([0-9a-f]{4})\b")
-"""This pattern matches a working connection. The output shows broken connections in parentheses."""
+"""This pattern matches a working Raft connection in the output of cluster/status.
+
+The command prints broken connections in parentheses.
+"""
 
 
 class RaftStatus(NamedTuple):
@@ -92,21 +95,20 @@ def _parse_member(server: re.Match[str], said: dict[str, str], leader: str) -> M
 
 
 def _count_missing_entries(rest: str, log: str) -> int:
-    """Return the number of log entries by which a member lags behind the leader.
+    """Return the number of Raft log entries by which a cluster member lags behind the leader.
 
-    The end of the range in `log` is one past the last entry. Only a leader prints match_index, so the result
-    is 0 on other servers.
+    Only the leader reports the progress of each member, so the result is 0 on all other servers. `log` is the
+    range of log indexes, with an exclusive upper bound.
     """
     match = _MATCH.search(rest)
     return 0 if match is None else max(0, int(re.findall(r"[0-9]+", log)[1]) - 1 - int(match[1]))
 
 
 def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
-    """Check whether the local database server can reach the member `server`.
+    """Check whether the local database server can reach the cluster member `server`.
 
-    A leader or candidate expects regular messages from all members, and a follower only from the leader. If
-    messages are expected, the member's last message must be recent. Otherwise, an open connection to the
-    member is sufficient.
+    If the local server is the Raft leader or a candidate, the member must have sent a message recently. The
+    same applies if the member is the leader. Between two followers, an open connection is sufficient.
     """
     silence = _SILENCE.search(server["rest"])
     expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader

@@ -1,1 +1,1 @@
-"""The compiler, which calculates a host's desired state from the topologies and the facts about the host."""
+"""The compiler, which calculates the devices and flows that a host needs for its topologies."""

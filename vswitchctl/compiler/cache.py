@@ -1,10 +1,10 @@
-"""The compiler's cache. A step runs again only if one of its declared inputs has changed.
+"""Cache the results of compile steps, so that a step runs again only if an input has changed.
 
-A cached function receives its declared inputs and nothing else. Closures and bound methods are refused,
-because they could read data that the cache does not compare. A forgotten input therefore raises an error
-in the first test that runs the function, and cannot cause stale flows.
+A step is a function that receives only its declared inputs. Closures and bound methods are refused, because
+they could read data whose changes the cache cannot detect. A forgotten input therefore causes an error in the
+first test that runs the step, instead of stale flows.
 
-The cache contains no reference cycles, because large results are exempt from garbage collection.
+The cache must contain no reference cycles, because large results are exempt from garbage collection.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ Arguments = tuple[Any, ...]
 
 
 class Value(Generic[T_co]):
-    """The name of a value in a `Cache`. A plain `Value` is an input, which `Cache.set` supplies.
+    """A key that identifies an input or an intermediate result in the compiler's cache.
 
-    A value counts as changed if it is a different object. If `compare` is set, a new object that equals the
-    previous object counts as unchanged.
+    By default, the cache treats every new object under the key as a change. If `compare` is true, a new
+    object counts as a change only if it is not equal to the previous object.
     """
 
     def __init__(self, name: str, *, compare: bool = False) -> None:
@@ -40,7 +40,10 @@ class Value(Generic[T_co]):
 
 
 class Step(Value[T_co]):
-    """A value that a pure function calculates from other values. The function must not modify its inputs."""
+    """A compile step: a pure function whose result is cached until one of its inputs changes.
+
+    The function must not modify its inputs.
+    """
 
     def __init__(self, function: Callable[..., T_co], *inputs: Value[Any], compare: bool = False) -> None:
         refuse_hidden_inputs(function)
@@ -53,21 +56,21 @@ class Step(Value[T_co]):
 
 
 def step(*inputs: Value[Any], compare: bool = False) -> Callable[[Callable[..., T]], Step[T]]:
-    """Turn a function into a `Step`. The function receives the values of `inputs` as its arguments."""
+    """Return a decorator that makes a function a cached compile step with the given inputs."""
     return lambda function: Step(function, *inputs, compare=compare)
 
 
 def refuse_hidden_inputs(function: object) -> None:
-    """Raise InternalError unless the callable is a class or a function without captured variables."""
+    """Raise InternalError if a callable could read hidden state, as a closure or bound method can."""
     if not (function.__closure__ is None if type(function) is FunctionType else isinstance(function, type)):
         raise InternalError(f"{function!r} cannot be cached, because it can read undeclared inputs")
 
 
 class Items:
-    """Caches the result for each item of a step, such as each port, from one run of the step to the next.
+    """A cache that lets a compile step recalculate only the items that changed, such as one port.
 
-    A step declares the input `ITEMS` to receive this object. Arguments are compared by equality. An item
-    that a run does not request is discarded.
+    To receive this cache, a step declares the input `ITEMS`. Arguments are compared with `==`. Each run of
+    the step discards the cached items that it did not use.
     """
 
     def __init__(self, previous: Mapping[Hashable, Arguments] | None = None) -> None:
@@ -75,21 +78,22 @@ class Items:
         self.entries: dict[Hashable, Arguments] = {}
 
     def get(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
-        """Return `function(*arguments)`, or the previous result for this key if the call is unchanged."""
+        """Return `function(*arguments)`, reusing the result cached under `key` if the call is the same."""
         entry = self._previous.get(key)
         if entry is not None and entry[0] is function and entry[1] == arguments:
             result: T = entry[2]
         else:
             refuse_hidden_inputs(function)
             result = function(*arguments)
-        # Store the new arguments, because comparing identical objects is faster than comparing equal objects.
+        # Store the newest argument objects, so that the next comparison is a fast identity check.
         self.entries[key] = function, arguments, result
         return result
 
     def get_group(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
-        """Return a cached result as `get` does, for a function that caches items of its own.
+        """Return the cached result for a group of items, such as all interfaces of one network.
 
-        The function receives a nested `Items` cache as its first argument.
+        If the arguments have changed, `function` runs again. Its first argument is a separate cache for the
+        individual items of the group.
         """
         entry = self._previous.get(key)
         if entry is None or entry[0] is not function or entry[1] != arguments:
@@ -105,7 +109,7 @@ ITEMS = Value[Items]("items")
 
 
 class SameObjects:
-    """A list of large objects that is compared by the identity of its elements."""
+    """A list of large objects that is cheap to compare, because it compares elements with `is`."""
 
     def __init__(self, objects: Iterable[Any]) -> None:
         self.objects = tuple(objects)
@@ -124,17 +128,17 @@ class _Entry(NamedTuple):
 
 
 class Cache:
-    """Holds the latest result of each step. A step runs only when its result is requested."""
+    """Stores the latest result of each compile step, and runs a step only when it is needed."""
 
     def __init__(self) -> None:
-        # ITEMS is a placeholder that never changes. `_refresh` replaces it for each run of a step.
+        # The entry for ITEMS is a placeholder. Each compile step receives its own item cache instead.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
         self._current: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}
         self._readers = defaultdict[Value[Any], list[Value[Any]]](list)
 
     def set(self, value: Value[T], content: T) -> None:
-        """Supply an input, or the result of a step that was calculated elsewhere."""
+        """Store a compiler input in the cache, or store a precalculated result of a compile step."""
         previous = self._entries.get(value)
         if previous is None or previous.arguments[0] is not content:
             self._store(value, _Entry((content,), content))
@@ -143,7 +147,10 @@ class Cache:
             self._current.add(value)
 
     def get(self, value: Value[T]) -> T:
-        """Return a value, after running the steps whose inputs have changed. Errors are not cached."""
+        """Return an up-to-date result, running the compile steps whose inputs have changed.
+
+        Exceptions are not cached.
+        """
         if value not in self._current:
             self._refresh(value)
             self._current.add(value)

@@ -1,11 +1,11 @@
-"""Connect a VM to the userspace datapath through a veth pair, so that the kernel completes checksums.
+"""Connect a VM to the userspace datapath through a veth pair, which completes checksums.
 
 A VM with a virtio NIC leaves TCP and UDP checksums and TCP segmentation to the host. The userspace datapath
-reads frames from the TAP device with a packet socket, before the kernel has done this work.
+would read frames from the TAP device with a packet socket, before the kernel has done this work.
 
-The TAP device is therefore attached to a dedicated Linux bridge, together with one end of a veth pair. That
-end has no transmit offload. The other end is the Open vSwitch port. The Linux bridge does not learn MAC
-addresses, because the frames of a migrating VM arrive on both of its ports.
+The frames therefore take a detour: TAP device -> dedicated Linux bridge -> veth pair -> Open vSwitch.
+Transmit offload is disabled on the veth device in the Linux bridge. The Linux bridge does not learn MAC
+addresses, because the frames of a migrating VM arrive on both bridge ports.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ class Detour:
 
 
 def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -> Detour:
-    """Return the devices that connect the TAP device of the NIC `end` to an Open vSwitch bridge.
+    """Return the Linux bridge and the veth pair that connect a VM's TAP device to Open vSwitch.
 
-    `owner` is the topology link to which the devices belong.
+    `end` is the name of the VM's interface. `owner` is the topology link to which the devices belong.
     """
     port, inner, linux_bridge = (
         device_name(topology, end, f"{bridge} {part}") for part in ("port", "inner", "between")
@@ -48,7 +48,7 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
 def needs_detour(vif: Vif) -> bool:
     """Check whether a NIC on the userspace datapath needs a veth pair to complete its checksums.
 
-    A NIC gets no veth pair if libvirtd would put its TAP device back into a Linux bridge with other VMs. In
-    such a bridge, the TAP device is isolated by its group.
+    Return False if libvirtd would move the TAP device back into a Linux bridge that several VMs share. In the
+    shared bridge, the TAP device is isolated by its interface group.
     """
     return vif.host_checksum and vif.alone and not vif.ovs_bridge

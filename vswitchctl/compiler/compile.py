@@ -1,7 +1,7 @@
-"""Compile the intent and the facts about a host into the host's desired state.
+"""Calculate the devices and flows that a host needs, from the topologies and the host's state.
 
-The compiler is pure, so the same input gives byte-identical output. The compiler is also incremental, because
-it runs only the steps whose inputs have changed. docs/design/compiler.md explains the design.
+The compiler is pure, so the same input gives byte-identical output. After a change, the compiler repeats only
+the steps whose inputs have changed. docs/design/compiler.md explains the design.
 """
 
 from __future__ import annotations
@@ -55,10 +55,10 @@ State = TypeVar("State", NetlinkState, OvsState)
 def compile_topology(
     stored: Stored, facts: Facts, apps: Sequence[App], beside: Iterable[TunnelEnds] = ()
 ) -> DesiredState:
-    """Compile the desired state of one topology on this host.
+    """Compile the devices and flows that one topology needs on this host.
 
-    A port without an OpenFlow port number has no flows yet, and is reported as pending. `beside` contains the
-    tunnel requirements of the other topologies, because all topologies share the underlay.
+    A port without an OpenFlow port number gets no flows yet, and is reported as pending. All topologies share
+    the underlay, so the caller passes the tunnel endpoints of the remaining topologies in `beside`.
     """
     return Compiler(apps).compile({stored.topology.name: stored}, facts, beside)
 
@@ -72,7 +72,7 @@ def compile_meters(switch: Switch, apps: Sequence[App]) -> tuple[Meter, ...]:
 
 
 def with_placeholder_ofports(desired: DesiredState, facts: Facts) -> Facts:
-    """Return the facts with placeholder OpenFlow numbers for the ports that do not exist yet.
+    """Return a copy of `facts` with made-up OpenFlow port numbers for ports that do not exist yet.
 
     Use the result only to preview a change, and never to configure a switch.
     """
@@ -85,7 +85,7 @@ def with_placeholder_ofports(desired: DesiredState, facts: Facts) -> Facts:
 def _meters(
     switches: Sequence[Switch], apps: Sequence[App]
 ) -> tuple[dict[str, dict[int, bytes]], dict[tuple[str, int], Owner]]:
-    """Return the fields `meters` and `meter_owners` of the desired state."""
+    """Return the OpenFlow meters of each bridge, and the topology object that each meter serves."""
     bridges = [(switch.name, compile_meters(switch, apps)) for switch in switches]
     values = {bridge: {meter.id: meter.value for meter in meters} for bridge, meters in bridges}
     return values, {(bridge, meter.id): meter.owner for bridge, meters in bridges for meter in meters}
@@ -139,14 +139,17 @@ class TopologyCompiler:
     def compile(
         self, stored: Stored, facts: Facts, host_results: Iterable[tuple[Value[Any], Any]] = ()
     ) -> DesiredState:
-        """Return the desired state. `host_results` contains the results of the features' host steps."""
+        """Return the devices, flows and meters that the topology needs on this host.
+
+        `host_results` contains intermediate results that were calculated once for all topologies.
+        """
         cache = self._cache
         for value, result in host_results:
             cache.set(value, result)
         wiring = self.evaluate(host_wiring, stored, facts)
-        # The function `placement` caches only its latest result. The devices need the placement of this
-        # host's nodes, and the switches need the placement of all nodes. Compile the switches last, so that
-        # the placement of all nodes stays cached.
+        # The function `placement`, which maps nodes to hosts, caches only its latest result.
+        # Compiling the devices calls `placement` for the local nodes only.
+        # Compile the switches last, so that the placement of all nodes stays cached.
         ovs = cache.get(ovs_state)
         switches = cache.get(switches_for_flows)
         meters, meter_owners = cache.get(_meters)
@@ -176,10 +179,10 @@ class Compiler:
         self._cache = _create_cache(apps)
 
     def find_culprit(self, facts: Facts, age: Callable[[TunnelEnds], tuple[bool, ...]]) -> str | None:
-        """Return the topology that made the last `compile` fail in the shared underlay, or None.
+        """Return the topology whose tunnels caused the last compile error, or None.
 
-        The tunnels are added one topology at a time, beginning with the highest `age`. If two topologies
-        fail only together, the error is therefore attributed to the topology that changed last.
+        This method compiles the shared underlay repeatedly and adds one topology each time, oldest first. If
+        two topologies conflict, the more recently changed topology is therefore blamed.
         """
         accepted: list[TunnelEnds] = []
         for candidate in sorted(self._cache.get(TUNNEL_ENDS), key=age, reverse=True):
@@ -200,12 +203,15 @@ class Compiler:
         begin: Callable[[str], None] = lambda _: None,
         with_underlay: bool = True,
     ) -> DesiredState:
-        """Return the host's desired state: the union of its topologies, and the underlay of their tunnels.
+        """Return the devices and flows of all topologies on this host, including the tunnel underlay.
 
-        Two topologies cannot claim the same device. `beside` contains the tunnels of additional topologies.
-        `keep` names a topology that may return to the intent, and whose flows stay cached until then. `begin`
-        is called with the name of each topology before that topology is compiled. It is called with an empty
-        name before the parts that all topologies share are compiled.
+        Two topologies cannot use the same device.
+
+        - `intent` contains the topologies to compile.
+        - `beside` contains the tunnel endpoints of topologies that are not being compiled.
+        - `keep` names a temporarily omitted topology whose flows should stay cached.
+        - `begin` is called with each topology's name before that topology is compiled. The name is empty for
+          work that all topologies share.
         """
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
@@ -246,7 +252,11 @@ _EMPTY_FIELDS = {spec.name: getattr(DesiredState(), spec.name) for spec in field
 
 
 def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
-    """Return the union of several states. Each field that is not in `merged` is a dict, a set or a tuple."""
+    """Merge several desired states into one, field by field.
+
+    Keyword arguments supply fields that are already merged. Every remaining field must be a dict, a set or a
+    tuple.
+    """
     for name in _EMPTY_FIELDS.keys() - merged.keys():
         kind, values = type(_EMPTY_FIELDS[name]), [getattr(part, name) for part in parts]
         merged[name] = kind(
@@ -256,7 +266,7 @@ def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
 
 
 def _chain_owners(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
-    """Return a combined view of several mappings from cookies to owners, without copying the entries."""
+    """Combine several lookup tables for flow cookies into one view, without copying the entries."""
     return ChainMap(*maps)  # type: ignore[arg-type]  # read-only
 
 

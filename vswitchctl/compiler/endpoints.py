@@ -70,8 +70,8 @@ def link_local(mac: int) -> Range:
 class Endpoint(NamedTuple):
     """An interface with its MAC address and IP addresses as integers.
 
-    `any_mac` is true if the interface may send from MAC addresses other than its own. `learned` is the
-    maximum number of such addresses that the bridge learns.
+    - `any_mac` is true if the interface may send from additional MAC addresses.
+    - `learned` is the maximum number of additional MAC addresses that the bridge learns.
     """
 
     interface: Interface
@@ -120,7 +120,7 @@ def _allows_other_macs(interface: Interface, own_mac: str) -> bool:
 
 
 def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Return the addresses of each interface that no other interface may use, as (IP version, address)."""
+    """Return the IP addresses that belong exclusively to each interface, as (version, address)."""
     endpoints = topology.endpoints()
     shared = shared_ranges(endpoints.items())
     return {
@@ -130,11 +130,11 @@ def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
 
 
 SharedRanges = Sequence[tuple[str, Range]]
-"""Each pair consists of an interface name and a prefix that the interface may use besides its own IPs."""
+"""A list of (interface name, prefix) pairs. Each prefix holds extra IPs the interface may use."""
 
 
 def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, SharedRanges]:
-    """Return the additional prefixes that interfaces may use (key `allowed`), grouped by network."""
+    """Return the extra IP prefixes in the `allowed` lists of the interfaces, grouped by network."""
     shared: dict[str, list[tuple[str, Range]]] = defaultdict(list)
     for end, interface in endpoints:
         for pair in interface.allowed:

@@ -1,7 +1,9 @@
-"""The hooks that a feature defines in its `compile.py`. docs/design/compiler.md has an example.
+"""The hooks through which a feature, such as NAT or DHCP, extends the compiler.
 
-Most hooks are steps (see `cache.py`). A step may read the compiler's inputs, the steps of the engine and the
-steps of other features. These dependencies determine the order in which the steps run.
+A feature defines its hooks in its `compile.py`. docs/design/compiler.md has an example.
+
+Most hooks are compile steps, which are cached functions (see `cache.py`). A step may read the compiler's
+inputs and the results of other steps. These dependencies determine the order in which the steps run.
 """
 
 from __future__ import annotations
@@ -24,18 +26,18 @@ Key = TypeVar("Key")
 Draft = TypeVar("Draft")
 
 Memberships = defaultdict[tuple[str, str], list[Membership]]
-"""This type maps each port to its networks. A key consists of the bridge and the name of the port's peer."""
+"""The networks that each port carries, keyed by (bridge, connected interface or switch)."""
 
 SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
-"""The networks of all bridges. A key consists of the bridge and the name of the network."""
+"""The settings of each network on each bridge, keyed by (bridge name, network name)."""
 
 
 @dataclass(frozen=True)
 class Amendment(Generic[Draft]):
-    """A change that a feature makes to a draft, which is an unfinished result of the compiler.
+    """A hook that lets a feature modify an intermediate compiler result, for example to add a port.
 
-    `apply` receives the draft and the value of `data`. The amendments of all features are applied in
-    ascending `order`.
+    The function `apply` receives the result to modify and the value of `data`. Hooks with a lower `order` run
+    first.
     """
 
     apply: Callable[[Draft, Any], None]
@@ -47,10 +49,11 @@ class Amendment(Generic[Draft]):
 
 
 class MacLocation(NamedTuple):
-    """The location of a MAC address that belongs to no interface, such as the address of a DHCP server.
+    """The location of a MAC address that a feature adds, such as the address of a DHCP server.
 
-    The bridges in `bridges` forward frames for the address to the endpoint `end`, which is attached to
-    `switch`.
+    - `end` names the endpoint that receives the frames for the address.
+    - `switch` is the switch to which the endpoint is attached.
+    - `bridges` lists the bridges that need a forwarding entry for the address.
     """
 
     network: str
@@ -63,57 +66,75 @@ class MacLocation(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class CompileHooks(Hooks):
-    """A feature's contribution to the desired state of a host. Most new features need only `result`."""
+    """The hooks through which a feature adds devices, ports and flow data to the compiler's output.
+
+    Most new features need only the hook `result`.
+    """
 
     module = "compile"
 
     result: Value[Mapping[str, object]] | None = None
-    """This step maps each bridge to the data that the feature's app reads as `Switch.features[name]`."""
+    """This hook calculates the per-bridge data from which the feature's OpenFlow app builds flows.
+
+    The app reads the data as `Switch.features[name]`.
+    """
 
     devices: Amendment[WiringBuilder] | None = None
     """This hook adds devices and ports, after the compiler has added the nodes and links."""
     attach_uplink: Callable[[WiringBuilder, UplinkAttachment], bool] | None = None
-    """This hook returns True if the feature has connected the uplink. Otherwise, a plain port is added."""
+    """This hook lets a feature attach an uplink in its own way, for example as a bond.
+
+    The hook returns True if it has attached the uplink. Otherwise, the compiler adds an ordinary port.
+    """
     ovs_port_fields: Mapping[str, Value[Mapping[PortKey, object]]] = field(default_factory=dict)
-    """Each of these steps calculates one field of `OvsPortSpec` for the Open vSwitch ports."""
+    """These hooks calculate settings of Open vSwitch ports. Each key is a field of `OvsPortSpec`."""
 
     memberships: Amendment[Memberships] | None = None
     """This hook adds ports to networks, or changes the settings of a port in a network."""
     port_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """Each of these steps calculates one field of `SwitchPort`, keyed by the name of the port's peer."""
+    """These hooks calculate per-port data for OpenFlow apps. Each key is a field of `SwitchPort`.
+
+    A hook identifies each port by the name of the connected interface or switch.
+    """
 
     macs: Value[Sequence[MacLocation]] | None = None
-    """This step returns the static MAC addresses that the feature adds to the bridges."""
+    """This hook returns the static MAC addresses that the feature adds to the bridges."""
     networks: Amendment[SwitchNetworks] | None = None
-    """This hook changes the networks of the bridges, for example their flood lists."""
+    """This hook changes the settings of a network on a bridge, for example the list of flood ports."""
     switch_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """Each of these steps calculates one field of `Switch`, keyed by the name of the bridge."""
+    """These hooks calculate per-bridge data for OpenFlow apps. Each key is a field of `Switch`."""
     flow_only_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These steps fill fields of `Switch` that only flows use, so a change recompiles no meters."""
+    """These hooks calculate per-bridge data that affects flows but not meters.
+
+    Each key is a field of `Switch`. The meters are not recompiled if the data changes.
+    """
     extra_switches: Value[Sequence[Switch]] | None = None
-    """This step lists the bridges that the feature has created, so that they also receive flows."""
+    """This hook lists the bridges that the feature creates, so that flows are compiled for them."""
 
     remarks: Value[Mapping[Owner, Remark]] | None = None
-    """This step reports the topology entities that do not work as declared.
+    """This hook reports topology objects, such as links or interfaces, that do not work as declared.
 
-    If the compiler itself reports a status for the same entity, that status takes precedence.
+    If the compiler itself reports a status for the same object, the compiler's status takes precedence.
     """
     state_fields: Mapping[str, Value[object]] = field(default_factory=dict)
-    """Each of these steps calculates one field of `DesiredState`."""
+    """These hooks add data to the compiler's final output. Each key is a field of `DesiredState`."""
 
     host_steps: Sequence[Value[object]] = ()
-    """These steps run once for all topologies. They may read only host facts, `APPS` and `TUNNEL_ENDS`."""
-    underlay: Value[DesiredState] | None = None
-    """This step adds the resources that the tunnels of all topologies share.
+    """These compile steps run once per host instead of once per topology.
 
-    The step may read only host facts, `APPS` and `TUNNEL_ENDS`.
+    They may read only the observed state of the host and the inputs `APPS` and `TUNNEL_ENDS`.
+    """
+    underlay: Value[DesiredState] | None = None
+    """This hook adds the underlay resources that the tunnels of all topologies share.
+
+    The hook may read only the observed state of the host and the inputs `APPS` and `TUNNEL_ENDS`.
     """
 
 
 class Collected(Value[dict[Key, T]]):
-    """A compiler value that collects the results of the same hook from all features.
+    """A compile step that runs one kind of hook for all features and returns the results as a dict.
 
-    `select` returns the steps of one feature. The keys of the steps must be unique across all features.
+    The callback `select` picks the hooks from each feature. Two features must not use the same dict key.
     """
 
     def __init__(self, select: Callable[[str, CompileHooks], Mapping[Key, Value[T] | None]]) -> None:
@@ -135,11 +156,11 @@ Amendments = Mapping[Amendment[Draft], Any]
 
 
 def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
-    """Return a compiler value that collects the selected `Amendment` hook and its data from each feature."""
+    """Return a compile step that gathers the features' modifications to one intermediate result."""
     return Collected(lambda _, hooks: {hook: hook.data} if (hook := select(hooks)) else {})
 
 
 def amend(draft: Draft, amendments: Amendments[Draft]) -> None:
-    """Apply the changes of all features to an unfinished compiler result, in ascending `order`."""
+    """Let each feature modify the intermediate compiler result `draft`, lowest `order` first."""
     for amendment in sorted(amendments, key=attrgetter("order")):
         amendment.apply(draft, amendments[amendment])

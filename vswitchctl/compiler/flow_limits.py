@@ -1,7 +1,9 @@
-"""Limit the parts of a topology whose flow count is the product of two list lengths.
+"""Reject topologies that would need too many flows.
 
-The counts are calculated without building the flows, so the flows of a refused topology are never built. A
-feature declares its limits in its `flow_budget.py`. That file is separate from `compile.py`, so that
+The limits cover flow counts that grow as a product, such as networks times bridges. The counts are calculated
+without building the flows.
+
+A feature declares its limits in its `flow_budget.py`. That file is separate from `compile.py`, so that
 `vswitchctl validate` does not import the whole compiler.
 """
 
@@ -19,39 +21,48 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_in, place_of_source
 
 MAX_NETWORK_COPIES = 50_000
-"""This limit applies to (number of networks) * (number of bridges on a host - 1)."""
+"""The maximum of (number of networks) * (number of bridges on one host - 1).
+
+Each additional bridge may need its own copy of every network's flows.
+"""
 
 
 LimitKind = Literal["layout", "policy"]
 
 LAYOUT_LIMITS: tuple[LimitKind, ...] = ("layout",)
-"""This constant selects the limits that can be measured before the topology is validated."""
+"""The kinds of flow limit that can be checked before the topology is validated."""
 
 POLICY_LIMITS: tuple[LimitKind, ...] = ("policy",)
-"""This constant selects the limits that can be measured only in a valid topology."""
+"""The kinds of flow limit that can be checked only after the topology has passed validation."""
 
 
 class Usage(NamedTuple):
-    """How much of a limit a topology uses, and the path of the entry that contributes the most."""
+    """The amount that a topology counts towards a flow limit.
+
+    `largest` points to the entry of the topology file that contributes the most.
+    """
 
     amount: int = 0
     largest: Path = ()
 
 
 class FlowLimit(NamedTuple):
-    """A limit with its error message, which has the placeholders `{amount}` and `{limit}`."""
+    """A size limit for topologies, with the error message for a topology that exceeds it.
+
+    The message has the placeholders `{amount}` and `{limit}`.
+    """
 
     maximum: int
     measure: Callable[[Topology], Usage]
     message: str
     remedy: str
     order: int = 100
-    """The errors of several limits are reported in ascending order of this number."""
+    """If a topology exceeds several limits, the limit with the lowest `order` is reported first."""
     kind: LimitKind = "layout"
 
 
 class EntityBudget(NamedTuple):
-    """A limit on the flows of each entity in a section of the topology, such as each ACL."""
+    """A limit on the number of flows that a single topology object, such as one ACL, may need."""
 
     maximum: int
     measure: Callable[[Topology], Mapping[str, int]]
@@ -60,7 +71,11 @@ class EntityBudget(NamedTuple):
 
 @dataclass(frozen=True)
 class BudgetHooks(Hooks):
-    """The flow limits of a feature. The keys of `entities` are sections of the topology file."""
+    """The flow limits that a feature declares.
+
+    - `limits` apply to the whole topology.
+    - `entities` holds limits for single objects, keyed by a section of the topology file, such as 'acls'.
+    """
 
     module = "flow_budget"
 
@@ -76,26 +91,29 @@ def _budget_of(section: str) -> EntityBudget:
 
 
 def max_entity_flows(section: str) -> int:
-    """Return the number of flows that one entity of a section may need on a bridge."""
+    """Return the maximum number of flows per bridge for one topology object, such as one ACL."""
     return _budget_of(section).maximum
 
 
 def entity_flows(topology: Topology, section: str) -> Mapping[str, int]:
-    """Return the number of flows of each entity in a section of a valid topology."""
+    """Count the flows that each object in a section of a valid topology needs, such as each ACL."""
     return _budget_of(section).measure(topology)
 
 
 def entity_errors(
     topology: Topology, section: str, names: Iterable[str] | None, place: Callable[[Path], Place]
 ) -> Iterable[Finding]:
-    """Return an error for each named entity that needs too many flows. None selects the whole section."""
+    """Return an error for each topology object, such as an ACL, that needs too many flows.
+
+    `names` lists the objects to check. If it is None, all objects in `section` are checked.
+    """
     return _budget_of(section).check(topology, names, place)
 
 
 def _measure_network_copies(topology: Topology) -> Usage:
-    """Count the copies of network configurations on the host with the most bridges.
+    """Count how often network configurations are duplicated on the host with the most bridges.
 
-    Each bridge after the host's first bridge counts as one copy of every network.
+    For example, 10 networks on 3 bridges count as 20 copies, because the first bridge does not count.
     """
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
@@ -121,10 +139,10 @@ def limit_errors(
     stored_versions: Callable[[], Iterable[Topology]] = tuple,
     kinds: Collection[LimitKind] = (*LAYOUT_LIMITS, *POLICY_LIMITS),
 ) -> Iterator[Finding]:
-    """Yield an error for each limit that the topology exceeds.
+    """Yield an error for each flow limit that the topology exceeds.
 
-    The topology may exceed a limit if one of its stored versions uses at least as much. A topology that was
-    stored before the limit existed can therefore still be edited and rolled back.
+    No error is reported if a stored version of the topology exceeds the limit by at least as much. A topology
+    that is older than the limit can therefore still be edited and rolled back.
     """
     limits = [limit for hooks in load_hooks(BudgetHooks).values() for limit in hooks.limits]
     for limit in sorted([_NETWORK_COPIES, *limits], key=attrgetter("order")):

@@ -18,7 +18,7 @@ from vswitchctl.pipeline.inserted_tables import TableLinker
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
-"""This type maps a function to its items, such as ports. The function builds the flows of one item."""
+"""This type maps a flow-building function to the objects, such as ports, that it is called for."""
 
 ALL_SWITCH_FIELDS = tuple(spec.name for spec in fields(Switch))
 
@@ -51,8 +51,7 @@ class _AppCompiler:
         self._read: Inputs = ()
         self._known: dict[Hashable, CachedPart] = {}
         self._removed_parts: dict[Hashable, CachedPart] = {}
-        # Store only the names of the parts. A `Part` may refer back to this compiler, which would create a
-        # reference cycle.
+        # Store only the names of the flow groups, because `Part` objects could form a reference cycle.
         self._single_part_names: list[Hashable] = []
         self._items: Items = {}
         self._tables: dict[Hashable, FlowTable] = {}
@@ -64,7 +63,7 @@ class _AppCompiler:
             count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
             if self._known:
                 self._replace(*_diff_parts(self._single_part_names, self._items, parts), switch)
-            # Rebuild the whole cache on the first run, or if two parts have the same name.
+            # Rebuild the whole cache on the first run, or if two groups of flows have the same name.
             if len(self._known) != count:
                 self._replace(list(self._known), single(parts), switch)
             self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
@@ -77,9 +76,9 @@ class _AppCompiler:
         return (Part("", read, lambda *_: self._app.compile(switch)),)
 
     def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
-        """Remove the cached flow groups (parts) named in `gone`, and add the parts in `coming`.
+        """Update the cache: remove the flow groups named in `gone`, and add the groups in `coming`.
 
-        A part whose inputs have not changed reuses its cached flows.
+        The flows of a group are rebuilt only if the group's inputs have changed.
         """
         cached, tables = dict(self._known), dict(self._tables)
         for name in gone:
@@ -92,8 +91,9 @@ class _AppCompiler:
             if entry is None or entry[0] != inputs:
                 entry = inputs, self._build_table(build_flows(*inputs), switch)
             cached[name], tables[name] = entry, entry[1]
-        # Keep the removed flows until the next change. A plan compiles new ports with placeholder numbers,
-        # and the flows of these ports are removed while the ports wait for their real numbers.
+        # Keep the removed flows until the next change, because they may be needed again.
+        # For example, a preview compiles the flows of new ports with placeholder port numbers.
+        # The flows of a new port are then removed until Open vSwitch assigns the real port number.
         removed = ((name, self._known.get(name)) for name in gone)
         self._removed_parts = {
             name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
@@ -114,9 +114,9 @@ class _AppCompiler:
 def _diff_parts(
     alone: Iterable[Hashable], items: Items, now: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
-    """Return the names of the flow groups (parts) to remove from the cache, and the parts to add.
+    """Return the names of the flow groups to remove from the cache, and the flow groups to add.
 
-    An item that is the same object as in the previous run is in neither list.
+    The flow group of an item, such as a port, is skipped if the item is still the same Python object.
     """
     removed, added = list(alone), [part for part in now if isinstance(part, Part)]
     new_items = _group_items(now)

@@ -1,4 +1,7 @@
-"""Calculate the paths of each network and the networks of each port. Neither depends on port numbers."""
+"""Calculate the forwarding paths between switches, and the networks that each port carries.
+
+The results do not depend on OpenFlow port numbers.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +27,12 @@ from vswitchctl.topology.graph.paths import Neighbour, forwarding, wires
 
 
 class Site(NamedTuple):
-    """The runtime data that this host needs to calculate the paths of a topology.
+    """The runtime data that this host needs to calculate the forwarding paths of a topology.
 
-    `bridges` contains this host's Open vSwitch bridges. `vnis` maps each network to its VNI. `failed`
-    contains the broken tunnels of all hosts. `between` contains (interface, bridge) pairs for VMs in live
-    migration. Such a bridge exchanges packets with the VM, although the VM does not run there.
+    - `bridges` contains this host's Open vSwitch bridges.
+    - `vnis` maps each network to its VNI.
+    - `failed` contains the broken tunnels of all hosts.
+    - `between` lists the extra bridges that migrating VMs need, as (interface, bridge) pairs.
     """
 
     bridges: frozenset[str]
@@ -50,7 +54,10 @@ def _site(
 
 
 class ForwardingPlan:
-    """The paths of all networks of a topology. `bridges` lists this host's bridges in the file's order."""
+    """The forwarding paths between the switches of a topology, for each network.
+
+    `bridges` lists this host's bridges in the order of the topology file.
+    """
 
     def __init__(
         self,
@@ -109,7 +116,7 @@ forwarding_plan = Step(ForwardingPlan, LAYOUT, all_endpoints, uplink_nodes, TAGS
 def port_memberships(
     plan: ForwardingPlan, amendments: Amendments[Memberships]
 ) -> dict[tuple[str, str], tuple[Membership, ...]]:
-    """Return the networks of each port, by the bridge and the name of the port's peer."""
+    """Return the networks that each port carries, keyed by (bridge, connected interface or switch)."""
     memberships: Memberships = defaultdict(list)
     learn_limits = network_limits(plan.topology, plan.ends)
     for network, paths in plan.paths.items():
@@ -128,7 +135,10 @@ def port_memberships(
 
 
 def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
-    """Return the VLAN and MAC learning settings in a network for the port of an interface or an uplink."""
+    """Return the VLAN and MAC learning settings of an edge port for one network.
+
+    `end` names the interface or uplink that is connected to the port.
+    """
     endpoint = plan.ends.get(end)
     if endpoint is not None:
         return _edge_membership(plan.tags[network], None, endpoint.learned)
@@ -145,7 +155,7 @@ def _edge_membership(tag: int, vid: int | None, limit: int) -> Membership:
 def _link_membership(
     plan: ForwardingPlan, network: str, bridge: str, neighbour: Neighbour, network_limit: int
 ) -> Membership:
-    """Return the VLAN, flooding and MAC learning settings in a network for a port to another switch."""
+    """Return the VLAN, flooding and MAC learning settings of an inter-switch port for one network."""
     peer, mesh, flood = neighbour
     tag = plan.tags[network]
     is_linux = isinstance(plan.topology.nodes[peer], LinuxBridge)

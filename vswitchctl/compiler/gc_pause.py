@@ -1,4 +1,7 @@
-"""Pause the cyclic garbage collector during work that allocates many objects, and freeze these objects."""
+"""Pause Python's garbage collector while many objects are created, to avoid long delays.
+
+Afterwards, `gc.freeze` exempts the new objects from later collections.
+"""
 
 from __future__ import annotations
 
@@ -14,24 +17,25 @@ T = TypeVar("T")
 
 
 MIN_OBJECTS_TO_FREEZE = 10_000
-"""At least this many new objects make the pauses of the garbage collector noticeable.
+"""If a call creates at least this many objects, they are exempted from garbage collection.
 
-With 500 ports, a single collection stopped every thread for 70 ms, and delayed every 25th new port.
+Scanning so many objects causes noticeable pauses. With 500 ports, a single collection stopped every thread
+for 70 ms, and delayed every 25th new port.
 """
 
 
 LONG = 0.05
-"""Work that takes at least this many seconds is assumed to have created many objects.
+"""A call that takes at least this many seconds is assumed to have created many objects.
 
-The garbage collector counts allocations minus deallocations, so its count hardly rises if one large result
-replaces another.
+The garbage collector's own counter is not sufficient, because it subtracts the freed objects. The counter
+hardly rises if a large result replaces an equally large old result.
 """
 
 
 CHECKED = 100
-"""The frozen objects are counted again after this many calls of `gc.freeze`.
+"""The number of `gc.freeze` calls between two checks of how many objects are frozen.
 
-Counting a million objects takes about 10 ms.
+The check is rare, because counting a million objects takes about 10 ms.
 """
 
 GROWTH = 1.25
@@ -61,7 +65,7 @@ class _Pause:
             self._running += 1
 
     def __exit__(self, *_: object) -> None:
-        try:  # Freeze without holding the lock. A finalizer may wait for another thread that needs the lock.
+        try:  # Call `_freeze` without the lock, because a finalizer may wait for a thread that needs it.
             if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or monotonic() - self._began >= LONG:
                 self._freeze()
         finally:
@@ -71,10 +75,10 @@ class _Pause:
                     gc.enable()
 
     def _freeze(self) -> None:
-        """Exempt all objects from garbage collection, until their number has grown by the factor `GROWTH`.
+        """Exempt all existing objects from garbage collection, and occasionally run a full collection.
 
-        Some frozen objects become garbage in reference cycles, such as the objects of the current API
-        request. Without an occasional full collection, each topology change would leak memory.
+        The full collection runs when the number of exempt objects has grown by the factor `GROWTH`. Without
+        it, each topology change would leak reference cycles, such as the objects of the current API request.
         """
         gc.freeze()
         self._freezes += 1

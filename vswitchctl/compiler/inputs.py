@@ -1,4 +1,4 @@
-"""The inputs that compile steps can declare, and the parts of those inputs that concern one topology."""
+"""The compiler's inputs, and filters that reduce them to the data that one topology needs."""
 
 from __future__ import annotations
 
@@ -19,15 +19,18 @@ from vswitchctl.topology.graph.mtu import network_mtus
 APPS = Value[Sequence[App]]("apps")
 
 LAYOUT = Value[Topology]("layout")
-"""The topology without its groups and ACLs. Prefer this input to `TOPOLOGY`, which changes with each rule."""
+"""This compiler input holds the topology without its groups and ACLs.
+
+Prefer this input to `TOPOLOGY`, so that editing an ACL rule does not run your compile step again.
+"""
 
 POLICY = Value[Topology]("policy")
 """This compiler input holds the groups and ACLs of the topology."""
 
 TUNNEL_ENDS = Value[tuple[TunnelEnds, ...]]("tunnel ends", compare=True)
-"""This compiler input lists what the tunnels of all topologies require from this host."""
+"""This compiler input holds this host's tunnel endpoints for all topologies."""
 
-# The following inputs come from fields of the class `Stored`, and are documented there.
+# The following inputs describe a stored topology. The class `Stored` documents each input.
 TOPOLOGY = Value[Topology]("topology")
 HOME_HOST = Value[str]("home", compare=True)
 TAGS = Value[Mapping[str, int]]("tags", compare=True)
@@ -49,7 +52,7 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
     FORMER_BRIDGES,
 )
 
-# The following inputs come from fields of the class `Facts`, and are documented there.
+# The following inputs describe the host's observed state. The class `Facts` documents each input.
 OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")
@@ -77,7 +80,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
 
 
 def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Facts) -> None:
-    """Supply each input from the field of `source` that has the input's name."""
+    """Copy fields of `source` into the compiler's cache. Each input's name is the field to copy."""
     for value in inputs:
         cache.set(value, getattr(source, value.name))
 
@@ -135,7 +138,7 @@ def device_facts(
     moved: frozenset[str],
     uses: Mapping[str, DeviceUse],
 ) -> Facts:
-    """Return the facts that affect the devices of this topology, except the facts about VMs."""
+    """Return only the host state that affects this topology's devices, without the state of VMs."""
     uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
     names = {device for node in uplinks for device in node.interfaces}
     shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}

@@ -1,4 +1,4 @@
-"""Compile the declared MAC and IP addresses of each network, and the ports that lead to them."""
+"""Compile the static tables that map each declared MAC and IP address to a bridge port."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn
 
 
 class MacTable(NamedTuple):
-    """The fields of `Switch` that describe declared addresses."""
+    """The static MAC and IP address entries of one bridge."""
 
     macs: tuple[KnownMac, ...] = ()
     addresses: tuple[KnownAddress, ...] = ()
@@ -25,9 +25,10 @@ class MacTable(NamedTuple):
 
 
 class _NetworkView(NamedTuple):
-    """The interfaces of a network as one bridge reaches them. The lists have one entry for each interface.
+    """The interfaces of one network, with the next hop from one bridge to each interface.
 
-    `peers` names the interface itself if it is attached to the bridge, and otherwise the next switch.
+    The lists have one entry for each interface. `peers` holds the next hops. The next hop to a directly
+    attached interface is the interface itself.
     """
 
     tag: int
@@ -65,7 +66,10 @@ def mac_tables(
     numbers: PortNumbers,
     feature_macs: Mapping[str, Sequence[MacLocation]],
 ) -> dict[str, MacTable]:
-    """Return the addresses that each bridge knows. A new port recompiles only its own network."""
+    """Return the static MAC and IP address entries of each bridge.
+
+    If a port is added, only the entries of that port's network are recalculated.
+    """
     parts = defaultdict[str, list[MacTable]](list)
     for (bridge, network), view in views.items():
         ofports = tuple(map(numbers.get, zip(repeat(bridge), view.peers)))
@@ -118,7 +122,8 @@ def _endpoint_table(
 ) -> MacTable:
     """Return the MAC and IP address entries of one interface on a bridge.
 
-    An interface that belongs to another bridge has a `direct_ofport` only while its VM migrates.
+    During live migration, the bridge may have a port for a VM that runs on another host. `direct_ofport` is
+    then the number of that port.
     """
     mac, owner = endpoint.mac, endpoint.owner
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()

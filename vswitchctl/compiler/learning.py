@@ -22,10 +22,9 @@ def learn_limit(topology: Topology, towards: str) -> int:
 
 
 def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[str, int]:
-    """Return for each network the sum of the MAC learning limits of all its ports.
+    """Return the total number of MAC addresses that the ports of each network may learn.
 
-    This many MAC addresses may arrive over a link between bridges. `ends` contains the interfaces of the
-    topology.
+    The total is the learning limit for links between bridges. `ends` contains the topology's interfaces.
     """
     limits: dict[str, int] = defaultdict(int)
     for end in ends.values():
@@ -41,7 +40,7 @@ def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[
 
 
 def learning_networks(topology: Topology) -> frozenset[str]:
-    """Return the networks that can reach undeclared devices through a Linux bridge or an uplink."""
+    """Return the networks that need MAC learning because they include a Linux bridge or an uplink."""
     networks = set[str]()
     for node in topology.nodes.values():
         # Compare the type directly, because `isinstance` is slow for nodes of other types.

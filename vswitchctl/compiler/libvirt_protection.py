@@ -1,7 +1,8 @@
 """Find the libvirt protections that stop working when a NIC moves to Open vSwitch.
 
-A network filter consists of ebtables and iptables rules for a port of a Linux bridge. Port isolation is a
-flag of such a port. The outbound rate limit of a VM is an ingress qdisc, which Open vSwitch removes.
+- A network filter uses ebtables and iptables rules that work only on a Linux bridge.
+- Port isolation is a flag of a Linux bridge port.
+- An outbound rate limit is an ingress qdisc, which Open vSwitch removes.
 """
 
 from __future__ import annotations
@@ -17,21 +18,27 @@ NEXT_START_WARNING = (
     "declare equivalent protection in the topology for each libvirt feature that the NIC uses "
     "(network filter, port isolation, rate limit)"
 )
-"""This warning is shown for a NIC that is already on Open vSwitch and has lost a libvirt protection.
+"""The warning for a connected NIC whose libvirt filter, isolation or rate limit has no effect.
 
-When the VM restarts, the daemon refuses to connect the new TAP device.
+When the VM restarts, the daemon refuses to connect the new TAP device to Open vSwitch.
 """
 
 
 class LostProtection(NamedTuple):
-    """A libvirt protection that a NIC loses. `remedy` says what to declare in the topology instead."""
+    """A libvirt network filter, port isolation or rate limit that has no effect on Open vSwitch.
+
+    `remedy` says what to declare in the topology instead.
+    """
 
     what: str
     remedy: str
 
 
 def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProtection]:
-    """Yield each libvirt protection that a NIC loses on Open vSwitch and the topology does not replace."""
+    """Yield each libvirt protection, such as a network filter, that a NIC loses on Open vSwitch.
+
+    A protection is skipped if an ACL or a QoS profile in the topology replaces it.
+    """
     interface = topology.interface(end)
     if interface is None:
         return
@@ -57,7 +64,10 @@ def lost_protection(topology: Topology, end: str, vif: Vif) -> Iterator[LostProt
 
 
 def describe_losses(lost: Iterable[LostProtection]) -> str:
-    """Return a message that lists the lost protections and then their remedies, or '' if none is lost."""
+    """Return a message that says which libvirt protections stop working and how to replace them.
+
+    Return '' if `lost` is empty.
+    """
     losses = list(lost)
     if not losses:
         return ""
@@ -65,12 +75,15 @@ def describe_losses(lost: Iterable[LostProtection]) -> str:
 
 
 def join_sentences(sentences: Iterable[str]) -> str:
-    """Join the distinct sentences with '. Also, '. A semicolon in a message would introduce the remedy."""
+    """Join sentences into one message with the separator '. Also, ', and omit duplicates.
+
+    A semicolon is not used, because in error messages it separates the problem from the suggested fix.
+    """
     return ". Also, ".join(dict.fromkeys(filter(None, sentences)))
 
 
 def find_unprotected_interfaces(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, LostProtection]]:
-    """Yield each VM interface that loses a libvirt protection on Open vSwitch, together with the loss."""
+    """Yield (VM interface, protection) for each libvirt protection that is lost on Open vSwitch."""
     if not any(vif.filter or vif.isolated or vif.outbound for vif in vms.vifs.values()):
         return
     for link in topology.links:

@@ -16,8 +16,9 @@ def find_migration_bridges(
 ) -> frozenset[tuple[str, str]]:
     """Return the additional bridges that migrating VMs need, as (interface, bridge) pairs.
 
-    A bridge is included if it has a port for a VM that does not run there. For a VM that runs on this host,
-    the bridge from which the VM migrated is also included. `former` lists these source bridges.
+    There are two cases:
+    - A local bridge has a port for a VM that runs on another host.
+    - A local VM has migrated here from a remote bridge. `former` lists these remote bridges.
     """
     vms = {name for name, node in topology.nodes.items() if type(node) is Vm}
     if not vms:

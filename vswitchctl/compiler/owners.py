@@ -1,4 +1,4 @@
-"""Map flow cookies to the topology entities that own the flows.
+"""Map each flow cookie to the topology object, such as a link, for which the flow was created.
 
 The mapping is built on first use, because most topology changes never read it.
 """
@@ -15,7 +15,7 @@ from vswitchctl.pipeline.cookies import owners_of
 
 
 class Owners(Mapping[int, Owner]):
-    """A mapping from flow cookies to their owners, which is built on first use. Any thread may read it."""
+    """Maps flow cookies to topology objects. It is built on first use, and any thread may read it."""
 
     def __init__(self, topology: Topology, places: Places = NO_PLACES) -> None:
         self._of = topology, places

@@ -1,4 +1,4 @@
-"""Assemble the `Switch` of each bridge from its ports, MACs, flood lists and feature results."""
+"""Build the description of each bridge (`Switch`) from which the OpenFlow apps generate flows."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NO_FEATURE_RESULTS, Switch, SwitchNetwork, SwitchPort
 
 _BridgeValues = Mapping[str, Mapping[str, Any]]
-"""This type maps the name of a `Switch` field or of a feature to its value on each bridge."""
+"""Per-bridge data, read as `values[name][bridge]`. The name is a `Switch` field or a feature."""
 
 
 @step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))
@@ -88,7 +88,7 @@ def switches_for_meters(
     results: Mapping[str, Mapping[str, Any]],
     feature_fields: _BridgeValues,
 ) -> tuple[Switch, ...]:
-    """Return the bridges that the topology declares, without the fields that only flows use."""
+    """Return a description of each declared bridge, with the data needed to compile its meters."""
     return tuple(
         Switch(
             bridge,
@@ -113,6 +113,9 @@ def switches_for_meters(
 def switches_for_flows(
     switches: Sequence[Switch], feature_fields: _BridgeValues, extra: Mapping[str, Sequence[Switch]]
 ) -> tuple[Switch, ...]:
-    """Return the complete `Switch` of every bridge, including the bridges that features have created."""
+    """Return a complete description of each bridge, from which the OpenFlow apps generate flows.
+
+    The result includes helper bridges that the topology does not declare.
+    """
     declared = (replace(switch, **_on_bridge(feature_fields, switch.name)) for switch in switches)
     return *declared, *chain.from_iterable(extra.values())

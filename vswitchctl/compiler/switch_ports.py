@@ -1,4 +1,4 @@
-"""Compile the ports that Open vSwitch has numbered. A port without a number has no flows."""
+"""Describe each bridge port for the OpenFlow apps, once the port has an OpenFlow port number."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from vswitchctl.model.switch import Membership, SwitchPort, VlanHandover
 from vswitchctl.model.topology import Uplink
 
 PortNumbers = Mapping[tuple[str, str], int]
-"""The OpenFlow number of each port, by the bridge and the name of the port's peer."""
+"""The OpenFlow number of each port, keyed by (bridge, connected interface or switch)."""
 
 
 @step(host_wiring, own_ofports, compare=True)
@@ -32,14 +32,14 @@ def port_numbers(wiring: Wiring, ofports: Mapping[PortKey, int]) -> PortNumbers:
 
 
 def numbers_towards(numbers: PortNumbers, bridge: str, peers: Iterable[str]) -> tuple[int, ...]:
-    """Return the sorted numbers of the ports that lead from a bridge to the given peers."""
+    """Return the sorted OpenFlow numbers of the ports that connect a bridge to the given neighbours."""
     ofports = (numbers.get((bridge, peer)) for peer in peers)
     return tuple(sorted(ofport for ofport in ofports if ofport is not None))
 
 
 @step(host_wiring, own_ofports)
 def pending_ports(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[Owner, str]:
-    """Return a reason for each entity whose port was refused or has no number yet."""
+    """Explain for each unusable port why it was refused, or that it has no OpenFlow number yet."""
     waiting = "Open vSwitch has not assigned an OpenFlow port number to port '{}' of bridge '{}'"
     keys = (*wiring.ports.values(), *(ports.far for ports in wiring.vlans.values()))
     reasons = {
@@ -83,7 +83,7 @@ def _port_columns(
     vlans: Mapping[tuple[str, str], VlanHandover],
     feature_fields: Mapping[str, Mapping[str, object]],
 ) -> dict[str, list[Any]]:
-    """Return a table with a row for each port, and columns for the bridge and the fields of `SwitchPort`."""
+    """Return the attributes of all ports as parallel lists, with one list for each attribute."""
     peers = [peer for _, peer in numbers]
     endpoints = list(map(plan.ends.get, peers))
     natives = plan.natives
@@ -105,7 +105,7 @@ def _port_columns(
 
 
 def _expected_networks(plan: ForwardingPlan, peer: str) -> tuple[Membership, ...]:
-    """Return the network membership of a port that is prepared for a VM before the VM migrates here."""
+    """Return the network settings of a port that waits for a VM to migrate to this host."""
     return (end_membership(plan, peer, plan.ends[peer].interface.network),) if peer in plan.ends else ()
 
 

@@ -17,11 +17,14 @@ from vswitchctl.model.topology import Uplink
 MANUAL: Final = "docs/how-to/connect-the-host.md in the manual"
 
 RX_HANDLER_KINDS = ("macvlan", "macvtap", "ipvlan", "ipvtap")
-"""These device types occupy the only rx_handler of their parent device (linux/netdevice.h)."""
+"""A NIC with a child device of one of these types cannot become a bridge port.
+
+The child device already occupies the NIC's only rx_handler (linux/netdevice.h).
+"""
 
 
 class KernelUplink(NamedTuple):
-    """A network device of an uplink on a bridge with the kernel datapath. `name` is the uplink's name."""
+    """A host NIC that serves as an uplink of a kernel-datapath bridge. `name` is the uplink's name."""
 
     name: str
     uplink: Uplink
@@ -39,7 +42,7 @@ class UplinkConflict(NamedTuple):
 def unattached_devices(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
     """Return the devices that are not yet ports of the kernel datapath.
 
-    Only these devices need a check, because the host loses nothing on a device that is already a port.
+    Only attaching a new device can disconnect the host, so existing ports need no safety check.
     """
     devices = frozenset(devices)
     if not devices:
@@ -50,7 +53,7 @@ def unattached_devices(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[st
 
 
 def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict | None:
-    """Return why the host's use of a device prevents adding it to a bridge, or None if nothing does."""
+    """Return the reason why a host NIC cannot safely become a bridge port, or None if it can."""
     device = port.device
     if use.name:
         return UplinkConflict(
@@ -96,9 +99,9 @@ def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict |
 
 
 def find_unsharing_conflict(port: KernelUplink, moved: Collection[str]) -> UplinkConflict | None:
-    """Return an error if an uplink is no longer `shared_with_host`, although the host still uses it.
+    """Return an error if removing `shared_with_host` from an uplink would disconnect the host.
 
-    `moved` contains the devices that the host currently uses through a port of a vswitchctl bridge.
+    `moved` contains the NICs that the host currently uses through a port of a vswitchctl bridge.
     """
     device = port.device
     if device not in moved or port.uplink.shared_with_host:

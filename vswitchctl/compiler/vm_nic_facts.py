@@ -31,7 +31,7 @@ BYPASS_REMEDY = (
 
 
 def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
-    """Collect the facts about VMs and their NICs that the compiler needs.
+    """Collect the current state of the VMs and their NICs for the compiler.
 
     While libvirt does not reply, each NIC keeps its last known location as long as its TAP device exists. If
     libvirt has not replied since the daemon started, the NICs are identified by the metadata on their Open
@@ -80,10 +80,13 @@ def explain_unenforced_policy(topology: Topology, end: str, vif: Vif) -> str:
 def find_tap_mismatches(
     domains: ObservedDomains, netlink: ObservedNetlink
 ) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the TAP devices without a domain, and the UUIDs of running domains with missing TAP devices.
+    """Compare the kernel's TAP devices with the TAP devices that libvirt reports.
 
-    libvirt reports a domain only after the domain has started. The TAP devices exist earlier, and they
-    disappear without an event if the start fails.
+    Return two sets: the TAP devices that belong to no running VM, and the UUIDs of running VMs that lack a
+    TAP device.
+
+    libvirt reports a VM only after the VM has started. The TAP devices exist earlier, and they disappear
+    without an event if the start fails.
     """
     devices = {
         interface.device: domain.uuid
@@ -97,10 +100,10 @@ def find_tap_mismatches(
 
 
 def names_other_network(topology: Topology, interface: Interface | None, source: str | None) -> bool:
-    """Check whether a NIC that joined through a libvirt network has since moved to another network.
+    """Check whether a NIC's libvirt XML names a different network than the database records.
 
-    `source` is the libvirt network in the NIC's XML, or None if the XML is unknown. `interface` has the
-    network that the intent database records.
+    The check applies only to NICs that were added to the topology through a libvirt network. `source` is the
+    network name in the XML, or None if the XML is unknown.
     """
     if source is None or not isinstance(interface, JoinedInterface):
         return False
@@ -112,10 +115,10 @@ def moved_taps(
 ) -> frozenset[tuple[str, str]]:
     """Return each TAP device that was moved to another bridge, with its new bridge.
 
-    `virsh update-device --live` moves a TAP device to the bridge of another network, and libvirt sends no
-    event (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c). The daemon marks each TAP device that it
-    manages with the original bridge, so a different bridge reveals a move. An unmarked TAP device counts only
-    if it has arrived in a libvirt network of vswitchctl.
+    `virsh update-device --live` can move a TAP device without a libvirt event (qemuDomainUpdateDeviceFlags in
+    src/qemu/qemu_driver.c). To detect the move, the daemon records the original bridge of each TAP device
+    that it manages. An unmanaged TAP device is reported only if it has moved into a libvirt network that
+    vswitchctl created.
     """
     moved = set[tuple[str, str]]()
     for device, tap in netlink.owned.taps.items():
@@ -133,7 +136,7 @@ def moved_taps(
 
 
 def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
-    """Check whether a TAP device is in the dedicated Linux bridge that `checksum_detour.py` creates."""
+    """Check whether a TAP device is in a helper Linux bridge that exists to complete checksums."""
     marked = netlink.owned.taps.get(device)
     bridge = netlink.owned.linux_bridges.get(marked.master) if marked is not None else None
     return marked is not None and bridge is not None and bridge.owner == marked.owner
@@ -183,7 +186,7 @@ class _NicLocator:
                 else f"VM '{domain.name}' is in state '{domain.state}', but the NIC has no TAP device"
             )
         elif domain.uri in self._silent and interface.device not in self._netlink.owned.taps:
-            # A new libvirtd may have given the name of the device to another VM.
+            # A restarted libvirtd may have reused the TAP device's name for another VM.
             return Vif(vm=domain.uuid, status="stale", reason=self._silent[domain.uri])
         else:
             return self._running_vif(domain, interface)
@@ -205,8 +208,8 @@ class _NicLocator:
     def _is_isolated(self, domain: Domain, interface: DomainInterface) -> bool:
         """Check whether the user has enabled port isolation in the libvirt XML of a NIC.
 
-        Isolation in a libvirt network of vswitchctl does not count. There, libvirt isolates every TAP device
-        until the daemon connects the device.
+        Return False in libvirt networks that vswitchctl created. These networks isolate every TAP device
+        automatically until the daemon connects the device.
         """
         return ISOLATED in interface.port.split() and not self._is_in_own_network(domain, interface)
 
@@ -237,7 +240,7 @@ class _NicLocator:
         )
 
     def _original_bridge(self, interface: DomainInterface) -> str:
-        """Return the Linux bridge to which a released TAP device returns, with the settings of its port."""
+        """Return the Linux bridge and port settings to restore when the daemon releases a TAP device."""
         if interface.virtualport == "openvswitch":
             return ""
         if interface.bridge and interface.bridge == self._master(interface.device):
@@ -262,8 +265,8 @@ class _NicLocator:
     def _former_bridge(self, device: str, port: str | None = None) -> str:
         """Return the Linux bridge that a TAP device was in before the daemon took over the device.
 
-        For a device that the daemon has not marked yet, return the current bridge. `port` contains the
-        settings of the bridge port, or is None if libvirt is unreachable.
+        If the daemon does not manage the device yet, return the current bridge. `port` contains the settings
+        of the bridge port, or is None if libvirt is unreachable.
         """
         marked = self._netlink.owned.taps.get(device)
         former = self._netlink.taps[device] if marked is None else marked.former
@@ -277,8 +280,8 @@ class _NicLocator:
     def remembered(self, reason: str) -> dict[VifKey, Vif]:
         """Reconstruct the NICs from the metadata on Open vSwitch ports, for use while libvirt is down.
 
-        A port survives a reboot, after which its name may belong to the TAP device of another VM. A port
-        therefore counts only if its TAP device still has the daemon's ownership mark.
+        Ports survive a reboot, but the name of a TAP device may then be reused for another VM. A port is
+        therefore trusted only if its TAP device is still labelled as managed by the daemon.
         """
         vifs = {}
         for device, marks in self._port_marks.items():
@@ -302,7 +305,8 @@ class _NicLocator:
     def held(self, reason: str) -> dict[str, Vif]:
         """Return the TAP devices that the daemon has attached to Linux bridges, keyed by topology link.
 
-        The ownership mark of such a device names only the link, and not the libvirt domain.
+        The link is the key because the daemon labels these devices with the link's name, not with the VM's
+        name.
         """
         return {
             spec.owner.text: Vif(

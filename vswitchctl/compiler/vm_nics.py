@@ -13,7 +13,10 @@ from vswitchctl.topology.graph.mtu import network_mtus
 
 
 class VmNic(NamedTuple):
-    """A NIC of a VM node. `own_network` is the libvirt network of vswitchctl that the NIC names, if any."""
+    """A VM's NIC, as both the topology and libvirt describe it.
+
+    `own_network` is the NIC's libvirt network if vswitchctl created that network, and otherwise None.
+    """
 
     entity: str
     node: Vm
@@ -25,7 +28,8 @@ class VmNic(NamedTuple):
 def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
     """Yield all VM NICs of a topology, including the NICs of VMs that are shut off.
 
-    A NIC is either declared in the topology file, or has joined through a libvirt network.
+    A NIC belongs to the topology if the topology file declares it, or if it uses one of the topology's
+    libvirt networks.
     """
     by_name = {name: domain for domain in domains.domains for name in (domain.name, domain.uuid)}
     networks = {(network.uri, network.name): network for network in domains.networks if is_ours(network.uuid)}

@@ -53,7 +53,7 @@ host_wiring = Step(with_vm_ports, _without_vms, own_vms)
 
 @step(host_wiring, Collected(lambda _, hooks: hooks.ovs_port_fields))
 def ovs_state(wiring: Wiring, port_fields: Mapping[str, Mapping[PortKey, Any]]) -> OvsState:
-    """Return the bridges and ports of Open vSwitch, with the port settings of the features."""
+    """Return the desired Open vSwitch bridges and ports, including port settings that features add."""
     if not any(port_fields.values()):
         return wiring.ovs
     ports = dict(wiring.ovs.ports)
@@ -64,7 +64,10 @@ def ovs_state(wiring: Wiring, port_fields: Mapping[str, Mapping[PortKey, Any]]) 
 
 
 def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring:
-    """Return the devices of a valid topology on this host. Nodes without a host belong to the host `home`."""
+    """Return the devices that a valid topology needs on this host.
+
+    `home` is the default host for nodes that do not specify a host.
+    """
     cache = Cache()
     set_fields(cache, FACT_INPUTS, facts)
     cache.set(LAYOUT, topology)
@@ -76,9 +79,9 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
 def compile_tunnel_ends_and_uplinks(
     topology: Topology, facts: Facts, home: str
 ) -> tuple[TunnelEnds | None, tuple[KernelUplink, ...]]:
-    """Return the tunnel requirements of a topology, and its uplinks on the kernel datapath.
+    """Return a topology's tunnel endpoints on this host, and its uplinks on the kernel datapath.
 
-    The devices are compiled only if the topology declares hosts or uplinks.
+    If the topology declares neither hosts nor uplinks, nothing needs to be compiled.
     """
     if not topology.hosts and Uplink not in set(map(type, topology.nodes.values())):
         return None, ()

@@ -24,9 +24,9 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Uplink
 
 HOST_END = "{} host"
-"""This template builds the endpoint name of the host itself, for an uplink that the host shares.
+"""The name template for the host's own endpoint on a bridge, used if the host shares an uplink.
 
-The name cannot collide with the name of a node.
+The placeholder is the uplink's name. The result cannot collide with the name of a node.
 """
 
 VLAN_HEADER = 4
@@ -34,10 +34,10 @@ VLAN_HEADER = 4
 
 
 class VlanPorts(NamedTuple):
-    """The ports that pass the frames of one VLAN between a VM's NIC and its VLAN interface.
+    """The bridge ports that implement one VLAN subinterface of a VM's NIC.
 
-    `device` is the port of the NIC, which carries tagged frames. The VLAN interface is represented by a patch
-    port. `far` is the peer of that patch port, on the same bridge.
+    - `device` is the port of the NIC, which carries tagged frames.
+    - `far` is the peer of the patch port that represents the subinterface. Both are on the same bridge.
     """
 
     device: PortKey
@@ -50,13 +50,13 @@ class Wiring:
     """The devices and ports that one topology needs on this host.
 
     - `netlink` and `ovs` contain the resources of the kernel and of Open vSwitch.
-    - `ports` maps a bridge and a connected endpoint or switch to the port between them.
-    - `remarks` contains status reports, for example for NICs that have no port or bypass the switch.
-    - `vlans` maps a bridge and a VLAN interface to the ports that carry the tagged frames.
-    - `ends` describes what the tunnels require from the host, or is None if they require nothing.
-    - `refused` maps each uplink or NIC that gets no port to what the host or the VM would have lost.
+    - `ports` contains each port, keyed by (bridge, connected endpoint or switch).
+    - `remarks` contains status reports, for example for NICs that have no port.
+    - `vlans` contains the ports of each VLAN subinterface.
+    - `ends` describes this host's tunnel endpoints, if it needs any.
+    - `refused` explains why an uplink or a NIC is unsafe to attach.
     - `uplinks` lists the uplinks on the kernel datapath, including refused uplinks.
-    - `bonds` maps a bridge and a bonded uplink to the bond port, which is on a separate bridge.
+    - `bonds` contains the bond port of each bonded uplink. A bond port is on a separate bridge.
     """
 
     netlink: NetlinkState
@@ -81,7 +81,7 @@ def datapath_type(bridge: Bridge, facts: Facts) -> str:
 
 
 class UplinkAttachment(NamedTuple):
-    """An uplink that needs a port on `bridge`. `devices` omits the devices that the host itself uses."""
+    """A request to attach an uplink to a bridge. `devices` lists the NICs that are safe to attach."""
 
     name: str
     node: Uplink
@@ -92,7 +92,10 @@ class UplinkAttachment(NamedTuple):
 
 
 class WiringBuilder:
-    """Collects the fields of a `Wiring`. `topology` contains only the nodes that concern this host."""
+    """Collects the devices and ports that a topology needs on this host.
+
+    `topology` contains only the local nodes and the VMs that may migrate to this host.
+    """
 
     def __init__(
         self, topology: Topology, facts: Facts, mtus: Mapping[str, int], coming: frozenset[str]
@@ -118,8 +121,8 @@ class WiringBuilder:
         for end in (end for link in topology.links if link.kind == "vlan" for end in link.ends):
             if topology.interface(end) is not None:
                 self.tagged[carrier_of(end)].append(end)
-        # The userspace datapath treats a partial checksum as invalid, wherever the frame entered the host.
-        # Checksum offload is therefore enabled only if all bridges use the kernel datapath.
+        # The userspace datapath treats every partial (offloaded) checksum as invalid.
+        # Enable checksum offload only if all bridges use the kernel datapath.
         self.tx_checksum = all(
             datapath_type(node, facts) == "system" for node in topology.nodes.values() if type(node) is Bridge
         )
@@ -132,9 +135,9 @@ class WiringBuilder:
         self.ports[bridge, towards] = key
 
     def refuse(self, entity: str, link: Owner, why: str) -> None:
-        """Record why the device of an uplink or a NIC is not attached to its bridge.
+        """Record why an uplink or a VM's NIC must not be attached to its bridge.
 
-        `plan` also rejects such a device, but checks only the host on which it runs.
+        The command `vswitchctl plan` reports the same problem in advance, but only for the local host.
         """
         self.refused[Owner(self.topology.name, entity)] = why
         self.remarks[link] = Remark("pending", why)
@@ -156,5 +159,5 @@ class WiringBuilder:
         return self.trunk_mtu
 
     def device_name(self, end: str, other: str) -> str:
-        """Return the name of the device that connects the node `end` to its peer `other`."""
+        """Return the name of the network device on the link from the node `end` to the node `other`."""
         return device_name(self.topology.name, other, end)

@@ -1,4 +1,4 @@
-"""Add the veth pairs and patch ports of links to the wiring of a topology."""
+"""Calculate the veth pairs and patch ports that implement the links of a topology."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class _NamespaceLink(NamedTuple):
 
 
 def add_links(builder: WiringBuilder, items: Items) -> None:
-    """Add the devices of all links. Links to VMs are only recorded, and `with_vm_ports` adds them later."""
+    """Add the devices of all topology links to the builder. Links to VMs are queued for later."""
     nodes = builder.topology.nodes
     topology, mtus, tx_checksum = builder.topology.name, builder.mtus, builder.tx_checksum
     for link in builder.topology.links:
@@ -104,7 +104,7 @@ def _namespace_link(
 def _namespace_end(
     topology: str, end: str, interface: Interface, mtus: Mapping[str, int], tx_checksum: bool
 ) -> VethEnd:
-    """Return the end of a veth pair that is an interface of a namespace."""
+    """Return the settings of the veth device that is placed inside a network namespace."""
     namespace, name = split_end(end)
     return VethEnd(
         namespace,
@@ -139,13 +139,13 @@ def _add_link(builder: WiringBuilder, link: Link) -> None:
 
 
 def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
-    """Check whether `end` names a namespace interface that is only the parent of VLAN interfaces."""
+    """Check whether a namespace interface serves only as the parent of VLAN subinterfaces."""
     node = builder.topology.nodes[split_end(end)[0]]
     return isinstance(node, Namespace) and builder.topology.interface(end) is None
 
 
 def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark) -> None:
-    """Report a link to a missing device, and the interface at its other end."""
+    """Record that a link and its interface cannot work, because the linked device does not exist."""
     builder.remarks[owner] = missing
     for end in link.ends:
         if builder.topology.interface(end) is not None:

@@ -1,4 +1,4 @@
-"""Add the namespaces and bridges of a topology to its wiring."""
+"""Calculate the network namespaces and bridges that implement the nodes of a topology."""
 
 from __future__ import annotations
 

@@ -53,10 +53,10 @@ def _find_conflict(builder: WiringBuilder, at: KernelUplink) -> UplinkConflict |
 
 
 def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
-    """Give the host a bridge port that replaces the uplink's device and has the same MTU.
+    """Add a bridge port for the host's own traffic when the host's NIC becomes an uplink.
 
-    The port is a veth pair. An internal port would be deleted together with the bridge, and the host would
-    lose its addresses.
+    The port is a veth pair with the NIC's MTU. An Open vSwitch internal port is not used, because deleting
+    the bridge would delete that port together with the host's IP addresses.
     """
     device, owner = at.device, Owner(builder.topology.name, f"nodes/{at.name}")
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500

@@ -22,9 +22,10 @@ from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu
 
 
 def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
-    """Return the devices of `fixed` together with the TAP devices and ports of the VMs.
+    """Return all devices of a topology, including the TAP devices and ports of its VMs.
 
-    The result shares data with `fixed`, so the caller must not modify that data.
+    `fixed` holds the devices that do not depend on VMs. The result shares data with `fixed`, so the caller
+    must not modify the result.
     """
     builder = copy(fixed)
     builder.facts = replace(fixed.facts, vms=vms)
@@ -89,8 +90,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
-            # The NIC has moved to another network, and gets no port until the intent database records the
-            # move.
+            # The NIC has moved to another network, and gets no port until the database records the move.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
@@ -167,7 +167,7 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: 
 def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
     """Attach a TAP device to a Linux bridge, and return the state of the NIC.
 
-    If libvirt itself attaches the device to that bridge, the daemon neither changes nor marks the device.
+    If libvirt itself attaches the device to that bridge, the daemon leaves the device untouched.
     """
     if vif.ovs_bridge:
         ovs_bridge = vif.ovs_bridge.partition(" ")[0]

@@ -109,8 +109,8 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
             switch.wait_applied(SWITCH_TIMEOUT)
             switch.set_zone_timeouts({})
         failures += netlink.apply(plan.netlink_down)
-        # Remove the packet filters from former uplinks, but keep the filters of libvirt networks that VMs
-        # still use.
+        # Remove the packet filters from former uplinks.
+        # Keep the packet filters of libvirt networks that VMs still use.
         netlink.repair_filters(foreign)
     return [f"{failure.change.owner.text}: {failure.message}" for failure in failures]
 

@@ -40,10 +40,11 @@ POLL_INTERVAL = 0.1
 """The polling interval in seconds while waiting for a daemon to start or exit."""
 
 Report = Callable[[str], None]
-"""A callback that receives progress text.
+"""A callback that receives progress messages. Functions accept two callbacks of this type.
 
-A `report` callback receives the label of each step when the step begins. The labels are part of the released
-JSON output, so they must not change. A `tell` callback receives a sentence for each completed action.
+- `report` receives a short label when a step begins. The labels appear in the public JSON output, so they
+  must not change.
+- `tell` receives a sentence for the user when an action is complete.
 """
 
 OVS_PROCESSES = ("ovsdb-server", "ovs-vswitchd")
@@ -57,7 +58,7 @@ def _ignore(_: str) -> None:
 
 
 def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
-    """Start the intent database, Open vSwitch and the daemon, unless they are already running.
+    """Start the configuration database, Open vSwitch and the daemon, unless they already run.
 
     Raise UserError if a component cannot be started.
     """
@@ -171,7 +172,7 @@ def _find_service(settings: Settings) -> Service | None:
 
 
 def _start_daemon(settings: Settings) -> None:
-    # A running supervisor still has the settings and the version of the previous daemon.
+    # Restart the supervisor process, because it still has the previous daemon's settings and version.
     stop_supervisor(settings)
     try:
         _spawn(settings)
@@ -260,8 +261,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
             report(f"left as it is: {reason}")
             tell(f"Left unchanged: {reason}")
         if not system_ovs_running(settings):
-            # If the clean-up failed to remove an uplink port, the host's own traffic may still depend on the
-            # switch.
+            # If the clean-up left an uplink port behind, the host's traffic may still need the switch.
             _check_host_stays_connected()
         (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
     report("databases and switch")
@@ -314,7 +314,10 @@ def _report_stopped(
 
 
 def _seal_kernel_ports() -> None:
-    """Add filters to the kernel datapath's ports before a private Open vSwitch deletes that datapath."""
+    """Install packet filters on the kernel datapath's ports before Open vSwitch is stopped.
+
+    Stopping the Open vSwitch instance that vswitchctl started deletes the datapath.
+    """
     if Path("/sys/class/net/ovs-system").exists():
         # This import is local because it is slow and only this function needs it.
         from vswitchctl.drivers.netlink import NetlinkDriver

@@ -1,4 +1,4 @@
-"""Create the reconcile loop of this host with its drivers, for the daemon and for a clean-up."""
+"""Create this host's reconcile loop and its drivers. The daemon and the clean-up code use both."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ class ChangeNotifier:
         self._subscribers += (wake,)
 
     def notify(self, bridge: str | None = None) -> None:
-        """Report a change to the reconcile loop.
+        """Tell the reconcile loop that something has changed.
 
-        `bridge` names a bridge whose flows have changed. If `bridge` is None, the host or the intent database
-        has changed, and the background workers are notified too.
+        Pass a bridge name if only the flows of that bridge have changed. Pass None if the host's state or the
+        configuration database has changed. None also wakes the background workers.
         """
         if self.loop is not None:
             self.loop.mark(bridge)
@@ -61,7 +61,7 @@ class ChangeNotifier:
             self.notify_workers()
 
     def notify_workers(self) -> None:
-        """Report a change that needs no reconcile pass, such as the start of a migration."""
+        """Wake the background workers but not the reconcile loop, for example when a migration starts."""
         for wake in self._subscribers:
             wake()
 

@@ -1,4 +1,4 @@
-"""Run the daemon by connecting the drivers, the intent database, the reconcile loop and the API."""
+"""Run the daemon: start its drivers, configuration database, reconcile loop and API server."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ ListenerConfigs = list[tuple[tuple[str, ...], TlsFiles]]
 def run(settings: Settings, switch: Switch) -> None:
     """Run the reconcile loop and serve the API until SIGTERM or SIGINT arrives.
 
-    This function starts the embedded intent database, which is restarted whenever it exits. The daemon does
-    not start Open vSwitch, because packet forwarding must continue after the daemon exits. The supervisor
-    that `vswitchctl up` starts is responsible for Open vSwitch.
+    This function also starts the embedded configuration database, which is restarted whenever it exits. The
+    daemon does not start Open vSwitch, because packet forwarding must continue after the daemon exits.
+    Instead, `vswitchctl up` starts a separate supervisor process that keeps Open vSwitch running.
     """
     settings.make_directories()
     listening = _listener_configs(settings)
@@ -74,10 +74,10 @@ def run(settings: Settings, switch: Switch) -> None:
         stack.callback(store.close)
         site_store = store if is_standalone else stack.enter_context(closing(FullReplica(store, connect)))
         reporter = stack.enter_context(closing(Reporter(store)))
-        # The topologies arrive from the intent database in the background while the OpenFlow apps load.
+        # The topologies are read from the database in the background while the OpenFlow apps load.
         apps = load_apps()
-        # Import the compile hooks now. The first reconcile pass must not import them while this thread
-        # imports the API.
+        # Import the features' compiler modules before the reconcile thread starts.
+        # The reconcile thread must not import modules while the main thread imports the API.
         load_hooks(CompileHooks)
         acl_log = AclLog(store.read, journal=recorder.journal)
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
@@ -127,9 +127,9 @@ def run(settings: Settings, switch: Switch) -> None:
 
 
 def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
-    """Supervise the embedded intent database, and return the log of server restarts.
+    """Arrange for the embedded database server to be restarted if it exits. Return the restart log.
 
-    If `vswitchctl up` started the daemon, a separate supervisor process does this work instead.
+    If `vswitchctl up` started the daemon, a separate supervisor process restarts the server instead.
     """
     log = RestartLog(settings.run_dir)
     if embedded.serves_intent and not started_by_up():
@@ -153,9 +153,10 @@ def _listener_configs(settings: Settings) -> ListenerConfigs:
 def _run_reconcile_loop(loop: Loop) -> None:
     """Run the reconcile loop, and exit the process if the loop crashes.
 
-    A daemon without its loop must not appear healthy, and exiting allows a restart. An exception during
-    shutdown is not a crash, because the daemon closes its connections after `STOP_TIMEOUT` even if a
-    reconcile pass is still running.
+    Exiting lets the daemon be restarted, instead of appearing healthy while it does nothing.
+
+    An exception during shutdown is only logged. It is expected if a reconcile pass outlasts `STOP_TIMEOUT`,
+    because the daemon then closes its connections.
     """
     try:
         loop.run()

@@ -9,7 +9,10 @@ from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, answer
 
 
 def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
-    """Return a function that selects a handler by the packet's opcode. Unknown opcodes are ignored."""
+    """Return a function that passes each packet-in message to the handler for the message's opcode.
+
+    Messages with an unknown opcode are ignored.
+    """
     handlers: dict[int, Answer] = {**answers_of(apps), Opcode.LOG: log_packet}
 
     def dispatch(packet: PacketIn) -> Iterable[PacketOut]:
@@ -20,8 +23,8 @@ def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
 
 
 def without_acl_log(dispatch: Answer) -> Answer:
-    """Return a packet-in dispatcher for remote switches that ignores ACL log packets.
+    """Wrap a packet-in handler so that it ignores packets that are meant for the ACL log.
 
-    Remote switches have no ACLs, so a log packet from such a switch must be forged.
+    The wrapper is for remote switches. They have no ACLs, so any ACL log packet from them is forged.
     """
     return lambda packet: () if packet.opcode == Opcode.LOG else dispatch(packet)

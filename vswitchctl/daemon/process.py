@@ -12,10 +12,10 @@ from vswitchctl import logs
 from vswitchctl.settings import Settings
 
 THREAD_SWITCH_INTERVAL = 0.001
-"""Python's thread switch interval in seconds.
+"""The interval in seconds at which Python switches between threads.
 
-The interval limits how long the flow compiler can delay a thread that has received data on a socket. A flow
-dump has a few hundred messages. With the default of 5 ms, these delays made up most of the dump's duration.
+A short interval keeps the busy compiler thread from delaying threads that read sockets. With the default of 5
+ms, a flow dump of a few hundred messages spent most of its time waiting for the compiler thread.
 """
 
 DEFAULT_GC_THRESHOLDS = (700, 10, 10)
@@ -54,8 +54,8 @@ def set_up(settings: Settings) -> None:
     configure_malloc()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
-    # faulthandler writes from the signal handler itself, so the dump also works while Python is deadlocked.
-    # Source: https://docs.python.org/3/library/faulthandler.html
+    # SIGUSR1 prints the stacks of all threads from the signal handler, so it works during a deadlock.
+    # See https://docs.python.org/3/library/faulthandler.html for how faulthandler prints stacks.
     faulthandler.register(signal.SIGUSR1, all_threads=True)
 
 

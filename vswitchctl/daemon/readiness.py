@@ -21,9 +21,10 @@ systemd sets the variable for a service with Type=notify.
 
 
 def started_by_up() -> bool:
-    """Return whether `vswitchctl up` started this daemon. That command also starts a supervisor.
+    """Return whether the command `vswitchctl up` started this daemon.
 
-    The result is valid only until the daemon reports that it is ready.
+    If so, the command also starts a supervisor process. Call this function before `report_ready`, which
+    removes the environment variable that is checked here.
     """
     return READY_FD in os.environ
 

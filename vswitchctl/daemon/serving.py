@@ -148,10 +148,10 @@ def _create_migration_coordinator(
 def _monitor_process_problems(
     settings: Settings, restarts: RestartEvents, stack: ExitStack
 ) -> Callable[[], tuple[str, ...]]:
-    """Start monitoring this host's member of the database cluster.
+    """Start monitoring this host's database server, and return a function that lists problems.
 
-    Return a function that lists the problems of that member and of the host's server processes. The daemon
-    includes these problems in its status replies to other hosts.
+    The list covers database faults and server processes that keep exiting. The daemon includes the list when
+    it reports its status to other hosts.
     """
     member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
     member.start()

@@ -33,15 +33,15 @@ The file is in `settings.run_dir`, so a reboot clears it together with the switc
 class Switch:
     """The OVSDB and OpenFlow connections to Open vSwitch, with a local copy of the installed flows.
 
-    As soon as OVSDB is connected, this class prefetches the flows of the bridges that vswitchctl owns. The
-    prefetch is skipped if `hand_over` has already been called.
+    To speed up the daemon's start, this class prefetches the flows of all managed bridges as soon as OVSDB is
+    connected. The prefetch is skipped if the reconcile loop has already taken over.
     """
 
     def __init__(self, settings: Settings, *, served: bool = True) -> None:
         """Open the connections to Open vSwitch.
 
-        Pass `served=False` for a clean-up. The object then does not prefetch flows, record events or handle
-        packet-in messages.
+        Pass `served=False` if the connections are needed only to delete the host's networks. The object then
+        does not prefetch flows, record events or handle packet-in messages.
         """
         self._served = served
         self.place = OvsLocator(settings)
@@ -68,10 +68,11 @@ class Switch:
             self.replica = FlowReplica(self.openflow)
 
     def hand_over(self, on_change: Callable[[str | None], None]) -> None:
-        """Pass control of the local copy of the flows to the thread of the reconcile loop.
+        """Stop prefetching flows, and report all later switch changes to the reconcile loop.
 
-        From now on, `on_change` is called with a bridge name after a flow change, and with None after an
-        OVSDB change. Earlier changes need no callback, because the first reconcile pass checks everything.
+        From now on, the loop's thread controls the flow cache. `on_change` receives a bridge name after a
+        flow change, and None after an OVSDB change. Earlier changes are not reported, because the first
+        reconcile pass checks everything.
         """
         with self._lock:
             self._on_change = on_change

@@ -1,1 +1,1 @@
-"""The engines that inspect a running network. Features supply the logic that is specific to them."""
+"""Tools that inspect and troubleshoot a running network. Features can add their own checks."""

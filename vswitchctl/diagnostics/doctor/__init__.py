@@ -1,7 +1,7 @@
 """Check a host for problems that break or expose its networks (`vswitchctl doctor`).
 
-`collect.py` collects the facts about the host. Each area has a module that turns these facts into errors and
-warnings with remedies.
+`collect.py` reads the state of the host. The remaining modules each check one subject, such as the kernel or
+the certificates, and report errors and warnings with suggested fixes.
 """
 
 from __future__ import annotations
@@ -48,7 +48,10 @@ def list_checks() -> list[HostCheck]:
 
 
 def findings(facts: HostFacts, *, has_health: bool = False) -> tuple[FindingView, ...]:
-    """Return the results of all checks. Set `has_health` if the caller adds the health monitor's results."""
+    """Run the checks of `vswitchctl doctor` on a host's state, and return their results.
+
+    If `has_health` is true, skip the checks that the daemon's health monitor already performs.
+    """
     checks = [check for check in list_checks() if not (has_health and check.is_covered_by_health)]
     return (*_check_daemon(facts), *(finding for check in checks for finding in check.run(facts)))
 

@@ -42,11 +42,13 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 def find_unreachable_addresses(
     local: Topology, devices: Mapping[str, Device], kernel: set[str]
 ) -> Iterator[UnreachableAddresses]:
-    """Yield the devices of a topology that have unreachable IP addresses.
+    """Yield the devices of a topology on which a host IP address cannot receive packets.
 
-    `local` is the part of the topology on this host, and `kernel` names the bridges that use the kernel
-    datapath. vswitchctl sends no frames to the internal device of a bridge. An uplink on the kernel datapath
-    passes every received frame to Open vSwitch and not to the host.
+    For example, vswitchctl sends no frames to the internal device of a bridge. An uplink on the kernel
+    datapath passes all frames to Open vSwitch instead of the host.
+
+    - `local` is the topology, reduced to the nodes on this host.
+    - `kernel` names the bridges that use the kernel datapath.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:

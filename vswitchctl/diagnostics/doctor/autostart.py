@@ -34,7 +34,7 @@ def autostart_findings(
         for vm in nics:
             bridge = bridges.get(vm.entity, "")
             exposure = _describe_exposure(vm, missing_hooks)
-            # A NIC that is linked to a Linux bridge has no ACLs and no port security at any time.
+            # Skip NICs that are linked to a Linux bridge, because they never have ACLs or port security.
             if exposure is None or not isinstance(topology.nodes.get(bridge), Bridge):
                 continue
             yield FindingView(
@@ -52,9 +52,9 @@ def autostart_findings(
 
 
 def _describe_exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
-    """Return what a NIC can reach before the daemon connects it to a bridge, and the remedy.
+    """Describe what a VM can reach at boot before its ACLs apply, and how to prevent this access.
 
-    Return None if the NIC cannot reach anything.
+    Return None if the VM's NIC cannot reach anything.
     """
     nic = vm.nic
     if vm.own_network is None:

@@ -1,7 +1,7 @@
-"""Collect the facts about a host that `vswitchctl doctor` checks.
+"""Collect the information about a host that `vswitchctl doctor` checks.
 
-Inside the daemon, the facts come from the daemon's drivers. Without a daemon, this module reads the host
-directly.
+Inside the daemon, this module uses the daemon's existing connections. Without a daemon, this module queries
+the kernel and the databases directly.
 """
 
 from __future__ import annotations
@@ -69,11 +69,12 @@ DATABASE_TIMEOUT = scaled(3.0)
 
 @dataclass(frozen=True)
 class FactSources:
-    """The functions that read the facts about a host. Each function may raise VswitchctlError.
+    """The data sources from which `vswitchctl doctor` reads the state of a host.
 
-    `counts` returns the numbers of flows and meters that other programs added to each bridge. `libvirt` maps
-    each libvirt URI to its connection error, which is empty if libvirt replies. `domains` lists the libvirt
-    domains of the host.
+    Each callback may raise VswitchctlError.
+
+    - `counts` returns how many flows and meters other programs added to each bridge.
+    - `libvirt` maps each libvirt URI to its connection error, or to '' if libvirt replies.
     """
 
     intent: Callable[[], Intent]
@@ -132,14 +133,14 @@ class Doctor:
         return self._place.settings
 
     def _check_switch(self) -> Iterator[FindingView]:
-        """Run each feature's checks of the running Open vSwitch."""
+        """Run the feature-specific checks that query the running Open vSwitch."""
         appctl = Unixctl(self._settings.ovs_rundir)
         host = RunningHost(
             self._loop.host, self._store.read(), self._loop.snapshot().last_pass.desired, appctl
         )
         for hooks in load_hooks(DoctorHooks).values():
             for check in hooks.switch_checks:
-                with suppress(Unreachable):  # Another check reports a switch that does not reply.
+                with suppress(Unreachable):  # An unreachable switch is reported separately.
                     yield from check(host)
 
     def _check_refused_flows(self) -> tuple[FindingView, ...]:
@@ -148,7 +149,7 @@ class Doctor:
         with (
             suppress(VswitchctlError),
             self._loop.paused(),
-        ):  # Another check reports a switch that does not reply.
+        ):  # Ignore errors here, because an unreachable switch is reported separately.
             for name, stored in sorted(self._store.read().items()):
                 for refused in refused_flows(self._loop, stored):
                     entity, source = refused.entities[0]
@@ -170,8 +171,8 @@ class Doctor:
     def _count_foreign_flows(self, bridge: str) -> int:
         """Count the flows that other programs added to a bridge.
 
-        The tables of learned flows are read from the switch, because the reconcile loop receives no updates
-        for these tables.
+        Most flows are counted in the daemon's flow cache. The tables of learned flows are read directly from
+        the switch, because the cache receives no updates for these tables.
         """
         foreign = self._loop.flows(bridge).foreign
         learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
@@ -183,9 +184,9 @@ class Doctor:
 def diagnose_without_daemon(
     settings: Settings, daemon: str, *, has_health: bool = False
 ) -> tuple[FindingView, ...]:
-    """Diagnose the host without the daemon's drivers.
+    """Run the checks of `vswitchctl doctor` directly on the host, without help from the daemon.
 
-    If no daemon replies, `daemon` contains the reason.
+    `daemon` is the error message that says why the daemon is unavailable, or '' if the daemon replies.
     """
     with ExitStack() as stack:
         sources = _create_standalone_sources(settings, stack)
@@ -195,9 +196,9 @@ def diagnose_without_daemon(
 
 
 def _read_protections(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
-    """Read the state of the filters and services that protect the host from its endpoints.
+    """Read the status of the safeguards, such as packet filters, that protect the host from VMs.
 
-    This function works without a daemon. It ignores read errors, because other checks report them.
+    This function works without a daemon. It ignores read errors, because separate checks report them.
     """
     bridges: dict[str, Owner] = {}
     with suppress(VswitchctlError, OSError):
@@ -212,7 +213,7 @@ def _read_protections(settings: Settings, reads: FactSources) -> tuple[Protectio
 
 
 def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSources:
-    """Return fact sources that work without the daemon and create their drivers on demand."""
+    """Return callbacks that read the host's state without the daemon, and that connect on demand."""
 
     def intent() -> Intent:
         store = IntentDatabase(
@@ -253,7 +254,7 @@ def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
 
 
 def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_hosts: bool = True) -> HostFacts:
-    """Collect all readable facts about the host. With `ping_hosts`, also ping the tunnel peers."""
+    """Collect the host's state for `vswitchctl doctor`. With `ping_hosts`, also ping tunnel peers."""
     unknown: dict[str, str] = {}
     switch = switch_facts(settings.ovs_remote, settings.ovs_rundir)
     with Identity(settings.pki_dir).shown():
@@ -305,7 +306,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
 
 
 def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
-    """Return the addresses to ping, each with the largest packet size that any feature requests."""
+    """Return the addresses that `vswitchctl doctor` pings, with the largest packet size to test."""
     sizes: dict[str, int] = {}
     for hooks in load_hooks(DoctorHooks).values():
         for address, size in hooks.ping_sizes(intent, host).items():
@@ -314,7 +315,7 @@ def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
 
 
 def database_facts(settings: Settings) -> DatabaseFacts:
-    """Return the status of the intent database and the schema version that vswitchctl expects."""
+    """Return the configuration database's status, and the schema version that vswitchctl expects."""
     remote = settings.intent_remote
     expected_version = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
     try:

@@ -1,4 +1,4 @@
-"""Check the availability, schema version and file size of the intent database."""
+"""Check the availability, schema version and file size of the configuration database."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The hooks with which a feature's `doctor.py` checks the configuration of a host."""
+"""The hooks through which a feature adds its own checks to `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from vswitchctl.model.views.doctor import FindingView
 
 
 class HostCheck(NamedTuple):
-    """A check that evaluates the collected facts about a host and performs no I/O.
+    """One check of `vswitchctl doctor`. It examines previously collected data and performs no I/O.
 
-    Checks with a lower `order` are reported first. If `is_covered_by_health` is set, the check runs only if
-    the daemon's health monitor is not available.
+    Checks with a lower `order` are reported first. Set `is_covered_by_health` if the daemon's health monitor
+    detects the same problems. The check is then skipped while the monitor is available.
     """
 
     run: Callable[[HostFacts], Iterable[FindingView]]
@@ -27,7 +27,10 @@ class HostCheck(NamedTuple):
 
 
 class RunningHost(NamedTuple):
-    """A host whose daemon and switch are running. `desired` is the result of the last reconcile pass."""
+    """The data that a check needs to inspect the running Open vSwitch of a host.
+
+    `desired` holds the devices and flows that the daemon last compiled for the host.
+    """
 
     name: str
     intent: Intent
@@ -43,8 +46,11 @@ class DoctorHooks(Hooks):
 
     checks: tuple[HostCheck, ...] = ()
     switch_checks: tuple[Callable[[RunningHost], Iterable[FindingView]], ...] = ()
-    """`switch_checks` query the running switch, run only in the daemon, and may raise Unreachable."""
+    """These checks query Open vSwitch and may raise Unreachable. They run only inside the daemon."""
     ping_sizes: Callable[[Intent, str], Mapping[str, int]] = lambda _intent, _host: {}
-    """Return the packet size for each address that a host should ping. `HostFacts.echoes` has the results."""
+    """This hook returns the addresses that `vswitchctl doctor` should ping, each with a packet size.
+
+    Checks find the ping results in `HostFacts.echoes`.
+    """
     protected_bridges: Callable[[Intent, str], Mapping[str, Owner]] = lambda _intent, _host: {}
-    """Return the Linux bridges of other programs that need a filter to protect the host."""
+    """This hook returns the externally created Linux bridges on which a filter must protect the host."""

@@ -12,7 +12,7 @@ from vswitchctl.model.state.host_facts import FileFact, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
 NON_OWNER_WRITE_BITS, NON_OWNER_READ_BITS = 0o022, 0o044
-"""These masks select the write bits and the read bits for 'group' and 'others' in a file mode."""
+"""The file mode bits that give write access and read access to 'group' and 'others'."""
 
 _RECOMMENDED_MODES = {"directory": 0o700, "socket": 0o600, "database": 0o600}
 
@@ -38,8 +38,9 @@ def _check_permissions(file: FileFact) -> FindingView | None:
             check="permissions", level="error", found=f"{file.path} belongs to user {file.uid}",
             remedy=f"change the owner: chown root {file.path}",
         )  # fmt: skip
-    # Only databases must be unreadable. Connecting to a socket requires write permission (unix(7)), and the
-    # files in a directory have their own modes.
+    # Read permission for non-root users is a problem only for database files.
+    # Connecting to a socket requires write permission (unix(7)).
+    # A readable directory is harmless, because its files have their own permissions.
     level = (
         "error"
         if mode & NON_OWNER_WRITE_BITS

@@ -60,7 +60,7 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
             check="mirrors",
             level="error" if is_error else "warning",
             found=effect,
-            # Open vSwitch 3.1 keeps mirroring through cached datapath flows for as long as packets use them.
+            # In Open vSwitch 3.1, active datapath flows keep mirroring after the mirror is removed.
             remedy="remove the mirror and the cached datapath flows: "
             f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
             topology=owner.topology if owner else "",
@@ -70,11 +70,11 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
-    """Describe what a mirror does, and return whether it breaks a topology or tenant isolation.
+    """Describe a port mirror's effect, and return whether it breaks connectivity or isolation.
 
-    The table Mirror in ovs-vswitchd.conf.db(5) documents the behaviour. An output port is reserved for the
-    mirror. An output VLAN reaches every port that trunks the VLAN. The ports of vswitchctl have no tag, so
-    they trunk all VLANs.
+    A mirror's output port no longer carries normal traffic. A mirror's output VLAN floods the copies to every
+    port that trunks the VLAN, and all vswitchctl ports trunk all VLANs. See the table Mirror in
+    ovs-vswitchd.conf.db(5).
     """
     label = f"'{mirror.name}'" if mirror.name else mirror.uuid
     name = f"{label} on bridge {mirror.bridge}"

@@ -23,14 +23,17 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "vm-interface": ("libvirt", "interfaces of VMs"),
     "vm-name": ("libvirt", "names of VMs"),
 }
-"""`CHECKS` maps a kind of component to the area and check name under which `doctor` reports its health.
+"""The category and check name that `vswitchctl doctor` prints for each kind of health report.
 
-The remaining kinds are omitted, because `doctor` has more detailed checks for them.
+A kind is not listed here if `vswitchctl doctor` has its own, more detailed check.
 """
 
 
 def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
-    """Yield a result for each fault, and an 'ok' result for each component kind without faults."""
+    """Convert health reports into results of `vswitchctl doctor`, with one result for each fault.
+
+    If all components of a kind are free of faults, for example all tunnels, yield a single 'ok' result.
+    """
     views_by_kind: dict[PartKind, list[HealthView]] = defaultdict(list)
     for view in views:
         views_by_kind[view.kind].append(view)
@@ -54,7 +57,7 @@ def findings(views: Iterable[HealthView]) -> Iterator[FindingView]:
 
 
 def _summarize_health(parts: list[HealthView]) -> str:
-    """Return a text such as '3 working, 1 inactive'."""
+    """Count the components in each health state, and return a text such as '3 working, 1 inactive'."""
     words = {Health.OK: "working", Health.INACTIVE: "inactive", Health.UNCHECKED: "unchecked"}
     counts = {word: sum(part.health is health for part in parts) for health, word in words.items()}
     return ", ".join(f"{count} {word}" for word, count in counts.items() if count)

@@ -1,4 +1,4 @@
-"""Read facts about the kernel and the file system for `vswitchctl doctor`."""
+"""Read the state of the kernel and the file system for `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -62,9 +62,9 @@ def kernel_facts() -> KernelFacts:
 
 
 def _list_installed_modules() -> Iterator[str]:
-    """Yield the names from `MODULES` that are installed for the running kernel.
+    """Yield the networking modules (from `MODULES`) that are installed for the running kernel.
 
-    An installed module appears as `NAME.ko...` in modules.dep or modules.builtin (depmod(8)).
+    The files modules.dep and modules.builtin list the installed modules (depmod(8)).
     """
     directory = Path("/lib/modules", os.uname().release)
     for file in ("modules.dep", "modules.builtin"):

@@ -43,16 +43,17 @@ SPLIT_REMEDY: Final = (
     "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
     "ADDRESS MEMBER"
 )
-"""The split-brain remedy applies the topology files before any host joins the remaining cluster.
+"""The advice that is shown if the hosts use two separate database clusters (split brain).
 
-That cluster then has all topologies, so the joining hosts do not delete any of their networks.
+The user must apply the topology files to the surviving cluster first. Otherwise, a joining host would delete
+its networks, because their topologies would be missing.
 """
 
 
 def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
     """Describe which hosts use which database cluster, or return '' if there is only one cluster.
 
-    `followed` maps each host name to its `HostView.database` and `HostView.address`.
+    `followed` maps each host name to a pair: the database that the host uses, and the host's address.
     """
     clusters = group_hosts_by_cluster(followed)
     if len(clusters) < 2:
@@ -65,7 +66,7 @@ def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
 
 
 def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
-    """Yield the problems that other hosts report about their servers and database membership."""
+    """Yield a message for each process or database problem that a remote host reports."""
     for host in hosts:
         for problem in host.problems if host.name != here else ():
             yield f"host {host.name}: {problem}; for a remedy, run 'vswitchctl doctor' on that host"
@@ -74,9 +75,10 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
 def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     """Return the hosts that use each database cluster, by cluster UUID.
 
-    `followed` maps each host name to its `HostView.database` and `HostView.address`. A host that is not a
-    cluster member reports a server address instead of a UUID. Such a host is assigned to the cluster of the
-    member with that address. Hosts whose cluster is unknown are omitted.
+    `followed` maps each host name to a pair: the database that the host uses, and the host's address.
+
+    A host that runs a database server reports the cluster's UUID. A client-only host reports the address of
+    its server instead, and counts towards that server's cluster. Hosts with an unknown cluster are omitted.
     """
     clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)
@@ -98,7 +100,7 @@ def _strip_port(address: str) -> str:
 def _check_clock_skew(views: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
     """Yield a warning for each host whose clock differs from the median of all clocks.
 
-    A difference that the delay between request and reply can explain is ignored.
+    The comparison allows for the round-trip time of the request.
     """
     offsets = {
         view.name: view.time - min(max(view.time, asked), answered) for view in views if view.time is not None

@@ -17,7 +17,7 @@ CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, "CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}
 BRIDGE_FILTERS = ("net.bridge.bridge-nf-call-iptables", "net.bridge.bridge-nf-call-ip6tables")
 RP_FILTER = "net.ipv4.conf.all.rp_filter"
 RP_FILTER_STRICT = "1"
-"""This value of rp_filter selects strict reverse path filtering (RFC 3704 section 2.2).
+"""This value of rp_filter means strict reverse path filtering (RFC 3704 section 2.2).
 
 The kernel then drops a packet if the route back to its source uses another device.
 """

@@ -1,4 +1,4 @@
-"""Check the servers that `vswitchctl up` started, their supervisor, and the addresses of the daemon."""
+"""Check the database and switch processes, their supervisor, and the daemon's listen addresses."""
 
 from __future__ import annotations
 
@@ -11,10 +11,7 @@ from vswitchctl.settings import PREFIX
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Report servers that keep exiting, a stopped supervisor and missing listen addresses.
-
-    Other checks test whether each server replies.
-    """
+    """Report crash-looping processes, a stopped supervisor, and listen addresses that the host lacks."""
     for name, (problem, log) in sorted(facts.restarts.items()):
         yield FindingView(
             area="daemon", check=name, level="error", found=problem,

@@ -12,9 +12,9 @@ _finding = partial(FindingView, area="paths", check="host protection")
 
 
 def findings(protections: Sequence[ProtectionView]) -> Iterator[FindingView]:
-    """Yield an error for each device or service that does not protect the host from endpoints.
+    """Yield an error for each device or service that exposes the host to VMs or namespaces.
 
-    Yield a warning if the protection is only assumed and the user can apply a remedy.
+    Yield only a warning if the protection could not be verified and there is a fix to suggest.
     """
     for view in protections:
         if view.remedy:

@@ -29,15 +29,14 @@ def site_status(
 ) -> StatusView:
     """Return the combined status of all hosts.
 
-    `parts` has the sync status of each topology on each host that replied. `silent_topologies` names the
-    topologies that use a host which did not reply.
+    - `parts` has one sync status for each pair of a topology and a reachable host.
+    - `silent_topologies` names the topologies that use an unreachable host.
     """
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
     faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
-    # Both `doctor` and the health monitor report a dnsmasq that does not start. Keep only the health
-    # monitor's report.
+    # If dnsmasq fails to start, drop the report of `doctor`, which duplicates the health monitor's.
     stopped_services = {
         (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
         for fault in faults
@@ -91,8 +90,7 @@ def _sync_problems(
             (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
         )
         if part.status is not Status.IN_SYNC and not is_explained:
-            # If a host's status is stale, all of its topologies have the same reason, so report the reason
-            # once.
+            # A stale host gives the same reason for all of its topologies, so report the reason once.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():
@@ -114,7 +112,7 @@ def _sync_problems(
 
 
 def _doctor_problems(findings: Iterable[FindingView], stopped_switches: Set[str]) -> Iterator[ProblemView]:
-    """Report the `doctor` errors that the health monitor lacks, such as an expired certificate."""
+    """Yield the errors that only `vswitchctl doctor` detects, such as an expired certificate."""
     errors_by_text: dict[tuple[str, str], list[FindingView]] = defaultdict(list)
     for finding in findings:
         repeats_health = finding.cause or (

@@ -1,4 +1,4 @@
-"""Read facts from the Open vSwitch database and ovs-vswitchd for `vswitchctl doctor`."""
+"""Read the state of the Open vSwitch database and ovs-vswitchd for `vswitchctl doctor`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ MIRROR_COLUMNS = {
         "_uuid", "name", "output_port", "output_vlan", "select_all", "select_src_port", "select_dst_port",
     ),
 }  # fmt: skip
-"""The mirror columns are read only if a managed bridge has a mirror, because a host can have many ports."""
+"""The OVSDB columns that are needed to check port mirrors.
+
+The Port table can be large, so these columns are read only if a managed bridge has a mirror.
+"""
 
 
 def switch_facts(remote: str, rundir: Path) -> SwitchFacts:
@@ -77,8 +80,9 @@ def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
         ports = {uuid: all_ports[uuid] for uuid in as_list(bridge["ports"])}
         for uuid in as_list(bridge["mirrors"]):
             mirror = mirrors[uuid]
-            # Open vSwitch ignores output_vlan if there is an output port, and ignores the whole mirror if
-            # that port is on another bridge: see mirror_configure in vswitchd/bridge.c.
+            # Open vSwitch ignores a mirror's output_vlan if the mirror has an output port.
+            # Open vSwitch ignores the whole mirror if the output port is on another bridge.
+            # See mirror_configure in vswitchd/bridge.c for how Open vSwitch chooses a mirror's output.
             output = ports.get(_optional_text(mirror["output_port"]))
             yield MirrorFact(
                 bridge["name"],

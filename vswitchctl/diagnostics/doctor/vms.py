@@ -17,7 +17,7 @@ _finding = partial(FindingView, area="libvirt", level="warning")
 
 
 LearnedMacPorts = Mapping[str, Mapping[str, str]]
-"""This type maps a Linux bridge and a MAC address to the port on which the bridge learned the address.
+"""The learned MAC tables of the Linux bridges: `table[bridge][mac]` is the name of a port.
 
 Ports that vswitchctl manages are omitted.
 """
@@ -55,7 +55,7 @@ def _check_renamed_vms(local: Topology, vms: VmFacts) -> Iterator[FindingView]:
 
 
 def _check_duplicate_macs(stored: Stored, local: Topology, learned: LearnedMacPorts) -> Iterator[FindingView]:
-    """Warn if a Linux bridge has learned an interface's MAC address on an unmanaged port."""
+    """Warn if an unmanaged device on a Linux bridge uses the MAC address of a topology interface."""
     attached = wires(stored.topology).attached
     for bridge, node in local.nodes.items():
         if not isinstance(node, LinuxBridge) or bridge not in learned:

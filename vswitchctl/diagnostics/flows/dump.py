@@ -10,10 +10,12 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 
 
 class SharedFlowReader:
-    """A reader of flows that lets concurrent callers share the dump that is in progress.
+    """Dumps the flows of a bridge, and lets concurrent callers share one running dump.
 
-    A finished dump is not cached, so a later call sees the current flows. `moment` returns a version marker.
-    If the marker has changed since the running dump began, the caller starts a new dump.
+    A finished dump is not cached, so a later call sees the current flows.
+
+    The callback `moment` returns a version that shows whether a running dump is outdated. If the version has
+    changed since the dump began, a new caller starts its own dump.
     """
 
     def __init__(self, read: Callable[[str], FlowDump], moment: Callable[[], Hashable]) -> None:

@@ -20,10 +20,11 @@ from vswitchctl.topology.similar_names import suggest_name
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The objects that a name in a flow query refers to.
+    """The criteria for finding the flows of a named network, tenant, ACL or port.
 
-    `owners` contains the topology entities that own the flows. `tags` identifies each network by its topology
-    and its VLAN tag. `ports` maps each bridge to OpenFlow port numbers.
+    - `owners` contains the topology objects for which the flows were created.
+    - `tags` identifies networks as (topology name, VLAN tag).
+    - `ports` contains the OpenFlow port numbers to look for on each bridge.
     """
 
     owners: frozenset[Owner] = frozenset()
@@ -33,10 +34,10 @@ class Scope:
 
 @dataclass(frozen=True)
 class HostNames:
-    """Lookup tables for the names and the numbers of a host's bridges, ports and networks.
+    """Translates between names and numeric IDs, such as port numbers and VLAN tags, on one host.
 
-    `intent` contains the stored topologies from which the host created its bridges and ports. `towards` maps
-    each tunnel port to the remote bridge of the tunnel.
+    - `intent` contains the host's stored topologies.
+    - `towards` maps each tunnel port to the bridge at the far end of the tunnel.
     """
 
     intent: Intent
@@ -47,9 +48,9 @@ class HostNames:
     towards: Mapping[PortKey, str] = field(default_factory=dict)
 
     def beside(self, other: HostNames) -> HostNames:
-        """Return a copy that also contains the bridges and the ports of another host.
+        """Return a copy of these lookup tables with the bridges and ports of a second host added.
 
-        If both hosts have a bridge with the same name, the copy contains the other host's bridge.
+        If both hosts have a bridge with the same name, the second host's bridge is used.
         """
         ports = {key: spec for key, spec in self.ports.items() if key.bridge not in other.bridges}
         return replace(
@@ -70,7 +71,7 @@ class HostNames:
 
     @cached_property
     def tunnels(self) -> Mapping[tuple[str, int], str]:
-        """Map the bridge and the OpenFlow port of each tunnel to the tunnel's remote bridge."""
+        """Map each tunnel's (bridge, OpenFlow port) to the bridge at the far end of the tunnel."""
         return {
             (key.bridge, self.ofports[key]): remote_bridge
             for key, remote_bridge in self.towards.items()
@@ -79,7 +80,7 @@ class HostNames:
 
     @cached_property
     def lans(self) -> Mapping[str, LanPaths]:
-        """Map each topology that has uplinks to the paths across its physical LANs."""
+        """Return, for each topology with uplinks, how its uplinks are connected through physical LANs."""
         return {
             name: LanPaths(stored)
             for name, stored in self.intent.items()
@@ -101,7 +102,7 @@ class HostNames:
 
     @cached_property
     def behind(self) -> Mapping[tuple[str, int], str]:
-        """Map a bridge and an OpenFlow port to the connected peer, such as 'web1:eth0' or 'br-b'."""
+        """Map each (bridge, OpenFlow port) to the connected peer, such as 'web1:eth0' or 'br-b'."""
         return {
             (key.bridge, self.ofports[key]): end
             for key, spec in self.ports.items()
@@ -112,7 +113,7 @@ class HostNames:
 
     @cached_property
     def services(self) -> Mapping[tuple[str, int], str]:
-        """Map a bridge and the OpenFlow port of a DHCP and DNS service to the name of that service."""
+        """Return the name of each DHCP/DNS server, keyed by its (bridge, OpenFlow port)."""
         return {
             port: service_end(owner.entity.split("/")[1])
             for port, owner in self.port_owners.items()
@@ -127,7 +128,7 @@ class HostNames:
 
     @cached_property
     def port_owners(self) -> Mapping[tuple[str, int], Owner]:
-        """Map a bridge and an OpenFlow port to the topology entity for which the port was created."""
+        """Map each (bridge, OpenFlow port) to the topology object, such as a link, that needs the port."""
         return {
             (key.bridge, self.ofports[key]): spec.owner
             for key, spec in self.ports.items()
@@ -152,8 +153,7 @@ class HostNames:
         for (bridge, number), end in self.behind.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
-            # An interface owns a port only if the port is the patch port for a VLAN interface's tagged
-            # frames.
+            # A port labelled 'interfaces/...' is always the patch port of a VLAN subinterface.
             if owner.entity.startswith("interfaces/"):
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
@@ -196,7 +196,7 @@ class HostNames:
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
         """Return the interface that uses a conntrack zone, or None if the zone is unknown.
 
-        The result is a pair of the interface's entity and the rule number 0.
+        The result is the pair (interface, 0), where 0 stands for no particular rule.
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
@@ -206,9 +206,9 @@ class HostNames:
         return Owner(stored.topology.name, f"interfaces/{ends[zone]}"), 0
 
     def source(self, owner: Owner, rule: int = 0) -> str | None:
-        """Return the 'file:line' at which a rule or an entity is declared.
+        """Return the 'file:line' at which a topology object, or one of its rules, is declared.
 
-        If the line of the rule is unknown, return the line of the entity.
+        If the line of the rule is unknown, return the line of the object.
         """
         stored = self.intent.get(owner.topology)
         return None if stored is None else stored.source(owner.entity, rule)
@@ -238,7 +238,7 @@ class HostNames:
         return Scope(frozenset(Owner(stored.topology.name, f"acls/{name}") for stored, name in matches))
 
     def port(self, text: str) -> Scope:
-        """Return the ports that a name refers to, and the entities that own their flows.
+        """Resolve a port name in a flow query to OpenFlow ports and their links and interfaces.
 
         The name can be an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
         """
@@ -290,7 +290,7 @@ class HostNames:
         return _merge_scopes((tenant_scope, self._of_networks(stored, networks)))
 
     def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
-        """Select the given networks together with their endpoints, links, ACLs and Linux bridges."""
+        """Return a flow filter for the networks and their endpoints, links, ACLs and Linux bridges."""
         topology, names = stored.topology, frozenset(networks)
         ends = {
             end: interface for end, interface in topology.endpoints().items() if interface.network in names

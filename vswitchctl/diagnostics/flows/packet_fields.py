@@ -19,7 +19,7 @@ A protocol keyword such as 'tcp' has the empty string as its value.
 """
 
 MAX_TEXT_LENGTH = 4096
-"""A packet description may have this many characters, twice as many as all fields together need."""
+"""The maximum length of a packet description. Listing every field needs about half this length."""
 
 _IPV6_KEYWORDS = {"icmp": "icmp6", "tcp": "tcp6", "udp": "udp6", "sctp": "sctp6", "ip": "ipv6"}
 _PROTOCOL_KEYWORDS = {

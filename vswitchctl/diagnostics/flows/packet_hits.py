@@ -1,8 +1,8 @@
 """Find the flows that a packet hits: the matching flow with the highest priority in each table.
 
-The registers and the ingress port of the packet are usually unknown. If flows differ only in unknown fields,
-the packet may hit any of the flows, so the result contains them all. A matching flow is omitted only if it is
-shadowed, which means that every packet that matches it also matches a flow of higher priority.
+The packet's registers and ingress port are usually unknown. The result therefore contains every flow that the
+packet could hit, depending on the unknown fields. A matching flow is omitted only if a flow of higher
+priority would always win.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.fields import CONJ_ID, FIELDS
 
 FieldMatches = Mapping[int, tuple[int, int]]
-"""`FieldMatches` maps the OXM class and number of each matched field to a value and a mask."""
+"""The match of a flow: a (value, mask) pair for each field, keyed by OXM class and field number."""
 
 _FULL_MASKS = {
     header & ~0x1FF: field.full for field in FIELDS.values() for header in (field.header, field.action_header)
@@ -92,7 +92,7 @@ class _ShadowIndex:
         highest[values] = max(priority(key), highest.get(values, 0))
 
     def takes(self, key: FlowKey) -> bool:
-        """Check whether every packet that matches a flow also matches a flow of higher priority."""
+        """Check whether a flow is shadowed, because a higher-priority flow matches all of its packets."""
         matches = _decode_match(key)
         for shape, highest in self._tables[table_id(key)].items():
             values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
@@ -107,9 +107,9 @@ class _ShadowIndex:
 
 
 def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
-    """Check whether a packet that matches `wants` satisfies every clause of a conjunctive match.
+    """Check whether the field values in `wants` satisfy every clause of a conjunctive match.
 
-    Only clause flows with the priority `level` count.
+    Only clauses with the flow priority `level` are considered.
     """
     met = {
         clause_flow.number: clause_flow.of
@@ -128,13 +128,16 @@ def _decode_match(key: FlowKey) -> FieldMatches:
 
 
 def _match_on_unknown_bits(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
-    """Return the part of a match that tests bits whose value in the packet is unknown."""
+    """Remove the packet's known bits from a flow's match, and return the undecided conditions."""
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
 
 def _known_bit_mask(field: int, known: KnownFields) -> int:
-    """Return a mask of the bits that are known and equal in all possible values of a field."""
+    """Return a mask of the bits of a packet field whose values are certain.
+
+    If the field has several possible values, a bit is certain only if all of these values agree on it.
+    """
     parts = known[field]
     return reduce(and_, (alternative.mask for alternative in parts)) & ~reduce(
         or_, (alternative.value ^ parts[0].value for alternative in parts)
