@@ -1,4 +1,4 @@
-"""Find the uplinks of other hosts that receive a frame that one host sends to a physical LAN."""
+"""Follow a frame across a physical LAN, from the sending uplink to the receiving uplinks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 
 class LanPaths:
-    """The paths across the physical LANs of one topology. The paths of each network are cached."""
+    """Predicts which hosts receive a frame from a physical LAN. Paths are cached for each network."""
 
     def __init__(self, stored: Stored) -> None:
         self._topology = stored.topology
@@ -19,7 +19,7 @@ class LanPaths:
         self._paths: dict[str, Forwarding] = {}
 
     def beyond(self, uplink: str, vid: int | None, mac: str) -> Iterator[tuple[str, str]]:
-        """Yield the bridge and the uplink of each other host that receives a frame sent to `mac`.
+        """Yield the (bridge, uplink) pairs that receive a frame sent from `uplink` to `mac`.
 
         `vid` is the VLAN tag of the frame. A physical switch learns MAC addresses, so a frame for a declared
         endpoint arrives at only one uplink. An undeclared MAC address is assumed to be outside the topology.
@@ -45,10 +45,12 @@ class LanPaths:
                 yield bridge, peer_uplink
 
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
-        """Return the bridge and the uplink of each other host that may perform NAT for a frame.
+        """Return the (bridge, uplink) pair of each remote host that may perform NAT for a frame.
 
-        The list is empty unless the frame is sent to the active gateway host, and comes from or goes to an
-        endpoint of the outer network. The hosts choose the active gateway host at run time.
+        The active gateway host performs NAT. It is chosen at run time, so all candidates are returned. The
+        list is empty unless both of these conditions hold:
+        - The frame is addressed to the active gateway host.
+        - The frame comes from or goes to a declared endpoint in the NAT's outside network.
         """
         topology, network = self._topology, self._network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())

@@ -31,7 +31,7 @@ from vswitchctl.topology.similar_names import suggest_name
 Drift = Literal["", "missing", "differs", "stale"]
 
 FlowTest = Callable[[FlowKey, bytes], bool]
-"""A `FlowTest` receives the key and the value of a flow, and returns whether the query selects it."""
+"""A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
 
 MAX_CACHED_TEXTS = 4096
 """One query caches at most this many descriptions of flow actions."""
@@ -45,7 +45,7 @@ DEFAULT_RATE_WINDOW = 1.0
 class FoundFlow(NamedTuple):
     """A flow that matches a query.
 
-    If the query has source=diff, `drift` says how the flow differs from the desired state (see `FlowView`).
+    If the query compares installed flows with desired flows, `drift` names the kind of difference.
     """
 
     bridge: str
@@ -54,7 +54,7 @@ class FoundFlow(NamedTuple):
 
 
 Rates = Mapping[tuple[str, FlowKey], CountedFlow]
-"""`Rates` maps a bridge and a flow key to the earlier counters from which rates are computed."""
+"""`Rates` holds an earlier reading of each flow's counters, for computing packet and byte rates."""
 
 
 class Selection:
@@ -101,8 +101,8 @@ class Selection:
     def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
         """Return a function that tests a flow of this bridge against all filters of the query.
 
-        If the query describes a packet, the function selects all flows that match the packet. To select only
-        the flows that the packet hits, pass all flows of the bridge as `flows`.
+        If the query describes a packet, every flow that matches the packet passes the test. To exclude the
+        flows that lose against a higher priority, pass all flows of the bridge as `flows`.
         """
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
@@ -123,7 +123,7 @@ class Selection:
         return _combine_tests(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
-        """Return the 6-byte cookie prefixes to which the query is limited, or None if there is no limit."""
+        """Return the 6-byte cookie prefixes that matching flows can have, or None for any cookie."""
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_cookie_prefixes(scope) for scope in scopes]
         if self._cookie is not None and self._cookie[1] & _OWNER_MASK == _OWNER_MASK:
@@ -131,9 +131,9 @@ class Selection:
         return frozenset.intersection(*alternatives) if alternatives else None
 
     def _entity(self, text: str) -> Scope:
-        """Select the flows of an entity such as 'two-tenants/networks/red-web'.
+        """Return a filter for the flows of a topology object such as 'two-tenants/networks/red-web'.
 
-        A name without a topology, such as 'networks/red-web', selects the entity in every topology.
+        If the topology name is omitted, as in 'networks/red-web', all topologies are searched.
         """
         names = self._names.intent
         topology, _, entity = text.partition("/")
@@ -185,17 +185,17 @@ def _combine_tests(tests: Sequence[FlowTest]) -> FlowTest:
 
 
 def _build_rule_test(number: int, stored: Stored) -> FlowTest:
-    """Return a test that selects the flows of the rule with this number.
+    """Return a filter for the flows that implement the rule with this number.
 
-    An encoded flow value begins with the cookie. The cookie of an ACL rule contains the rule's ID from
-    `stored.places`. The cookie of any other rule contains the rule number itself.
+    The filter reads the flow's cookie. For an ACL rule, the cookie contains an internal rule ID. For all
+    other rules, the cookie contains the rule number itself.
     """
     rules = [
         (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
     marks, acls = {mark for rule, mark in rules if rule == number}, {mark[:6] for _, mark in rules}
-    # For a router, the number can refer to a route, a floating IP or a port forward.
+    # In a router, a rule number can refer to a route, a floating IP or a port forward.
     numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
     rule_bytes = {
         rule_id.to_bytes(cookies.RULE_BITS // 8, "big")
@@ -218,10 +218,12 @@ def _build_match_test(known: KnownFields) -> FlowTest:
 
 
 def _build_scope_test(scope: Scope, bridge: str, topology: str) -> FlowTest:
-    """Return a test that selects the flows that relate to the objects in `scope`.
+    """Return a filter for the flows of the topology objects, networks and ports in `scope`.
 
-    A flow passes if one of the entities owns it. A flow also passes if it matches one of the networks or
-    ports, or loads the network or port into a register.
+    A flow passes the filter in any of these cases:
+    - The flow was generated for one of the objects.
+    - The flow matches on one of the networks or ports.
+    - The flow writes the ID of one of the networks or ports to a register.
     """
     owned = _cookie_prefixes(scope)
     tags = [tag for tag_topology, tag in scope.tags if tag_topology == topology]
@@ -329,9 +331,10 @@ def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]
 
 @dataclass
 class FlowViewer:
-    """A converter from the flows of one host to API views.
+    """Converts the flows of one host to API objects.
 
-    `owners` maps each cookie, without its rule number, to the currently declared entity that owns the cookie.
+    `owners` is used to look up which topology object a flow belongs to. Its keys are flow cookies without the
+    rule number.
     """
 
     names: HostNames
@@ -383,7 +386,7 @@ class FlowViewer:
         return self._words[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:
-        """Return the entity that owns the output port of a flow that the switch learned."""
+        """Return the topology object for the port on which the switch learned a MAC address."""
         port = _LEARNED_PORT.search(actions)
         return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
 

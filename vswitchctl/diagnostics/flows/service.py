@@ -30,10 +30,10 @@ _NO_DRIFT: Drift = ""
 
 
 class FlowService:
-    """The service that runs flow queries. It is thread-safe.
+    """The thread-safe service that runs flow queries.
 
-    The service takes no lock of the reconciliation loop. A query therefore waits only for access to the
-    switch, and never for an apply to finish.
+    The service does not lock the reconcile loop. A query may wait for the switch, but never waits for
+    `vswitchctl apply` to finish.
     """
 
     def __init__(self, store: Database, loop: LoopHandle) -> None:
@@ -43,14 +43,14 @@ class FlowService:
         self._names: Callable[[], HostNames | None] = lambda: None
 
     def moment(self) -> tuple[int, int]:
-        """Return the numbers of started and of finished reconciliation passes.
+        """Return how many reconcile passes have started and how many have finished.
 
-        The pair serves as a version marker, because every apply that a caller can have seen changes it.
+        Applying a topology changes these counts, so they show whether a flow dump may be outdated.
         """
         return self._loop.begun(), self._loop.snapshot().last_pass.number
 
     def names(self) -> HostNames:
-        """Return the current names for the numeric IDs in flows.
+        """Return the lookup tables that translate numeric IDs in flows to port and network names.
 
         Concurrent queries share the result. Raise Unreachable if the current state cannot be read.
         """

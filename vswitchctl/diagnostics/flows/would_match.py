@@ -112,14 +112,17 @@ def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
 
 
 NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], 0x3F)
-"""The first packet of a connection has this ct_state: +new+trk-est-rel-rpl-inv."""
+"""The first packet of a connection has the ct_state flags +new+trk-est-rel-rpl-inv."""
 
 _CONNTRACK_SOURCE_FIELDS = {
     f.CT_NW_PROTO: (f.IP_PROTO,),
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),
 }
-"""Conntrack copies each of these ct_* fields from a header of the connection's first packet."""
+"""This table maps each ct_* field to the headers from which conntrack copies its value.
+
+Conntrack reads these headers in the first packet of a connection.
+"""
 
 
 def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
@@ -136,7 +139,10 @@ def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
 def _restrict_field(
     fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
 ) -> None:
-    """Restrict a field to the values that satisfy both its earlier conditions and `parts`."""
+    """Add the condition that a packet field has one of the values in `parts`.
+
+    Raise UserError if the new condition contradicts an earlier condition on the field.
+    """
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(
         MaskedValue(a.value | b.value, a.mask | b.mask)
@@ -291,7 +297,7 @@ def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def would_match(oxm: bytes, known: KnownFields) -> bool:
-    """Check whether an OXM-encoded match accepts at least one packet that has the known fields."""
+    """Check whether a flow's OXM-encoded match can match a packet with the `known` header values."""
     for field, value, mask in oxm_fields(oxm):
         parts = known.get(field)
         if parts is not None and all((value ^ part.value) & mask & part.mask for part in parts):

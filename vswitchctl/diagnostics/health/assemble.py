@@ -27,7 +27,7 @@ def create_health_checks(
 
     def snapshot() -> HealthSnapshot:
         intent: Intent = {}
-        with suppress(Unreachable):  # The sync status and `doctor` already report an unreadable database.
+        with suppress(Unreachable):  # The sync status and `vswitchctl doctor` report database errors.
             intent = {
                 name: stored for name, stored in sources.read_intent().items() if stored.concerns(loop.host)
             }

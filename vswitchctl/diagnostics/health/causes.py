@@ -1,6 +1,6 @@
 """Build cause IDs, which are the strings that link a fault to its root cause.
 
-A health observer uses a cause ID to refer to a fault that another observer reports.
+For example, the report of an unreachable VM can name a stopped DHCP service by its cause ID.
 """
 
 from __future__ import annotations
@@ -25,5 +25,5 @@ def dhcp_cause(host: str, topology: str, network: str) -> str:
 
 
 def range_cause(topology: str, network: str) -> str:
-    """Return the root cause ID for a full address range. The ID is the same on all hosts."""
+    """Return the root cause ID for an exhausted IP address range. All hosts use the same ID."""
     return f"address-range:{topology}/{network}"

@@ -1,6 +1,7 @@
-"""Define the interface of fault detectors, which search a switch for evidence of faults.
+"""Define the interface of fault detectors, which check a switch for faults such as loops.
 
-The evidence expires, so the daemon polls the detectors and records events. `doctor` also runs the detectors.
+A switch keeps the signs of a fault only for a limited time. The daemon therefore runs the detectors
+periodically and records each fault as an event. `vswitchctl doctor` runs the same detectors.
 """
 
 from __future__ import annotations
@@ -13,7 +14,10 @@ from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.events import NewEvent
 
 FaultKey = tuple[str | int, ...]
-"""A `FaultKey` identifies a fault. The first item names the kind of fault, so detectors never share a key."""
+"""A `FaultKey` is a tuple that identifies a fault.
+
+The first item names the kind of fault, so the keys of different detectors cannot collide.
+"""
 
 
 class LastingFault(NamedTuple):
@@ -33,12 +37,15 @@ class Detection:
     """The result of one run of a fault detector."""
 
     events: Mapping[FaultKey, NewEvent] = field(default_factory=dict)
-    """Each event is recorded when its fault appears, and is not repeated while the fault recurs."""
+    """`events` holds one event for each detected fault. A recurring fault is recorded only once."""
     lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
     findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """Return the detector's results for `doctor`. The argument holds the results of the other checks."""
+    """Return the errors and warnings that this detector adds to `vswitchctl doctor`.
+
+    The argument holds the results of the command's other checks.
+    """
     suspects: frozenset[Hashable] = frozenset()
-    """`suspects` holds the locations at which a probe packet is needed to determine the kind of fault."""
+    """`suspects` holds the suspected fault locations, which must be tested with a probe packet."""
     probe: Callable[[], None] = lambda: None
     """Send probe packets to the suspected fault locations.
 
@@ -47,4 +54,7 @@ class Detection:
 
 
 FaultDetector = Callable[[], Detection]
-"""A detector raises RetryableError if a switch does not reply. Several threads may call it at once."""
+"""A `FaultDetector` is a thread-safe function that checks the switches for faults.
+
+The function raises RetryableError if a switch does not reply.
+"""

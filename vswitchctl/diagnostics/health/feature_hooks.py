@@ -1,4 +1,4 @@
-"""The hooks with which a feature's `health.py` observes whether the feature works."""
+"""Define the hooks that a feature implements in its `health.py` to add health checks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from vswitchctl.settings import Settings
 
 @dataclass(frozen=True, slots=True)
 class HealthSources:
-    """The drivers and services from which observers and fault detectors read."""
+    """The drivers and services that give health checks access to the state of the host."""
 
     settings: Callable[[], Settings]
     loop: LoopHandle
@@ -36,7 +36,7 @@ class HealthSources:
 
 @dataclass(frozen=True, slots=True)
 class FeatureHealth:
-    """The health checks of one feature in one daemon. The checks may share state."""
+    """The health checks that one feature adds to the daemon. The checks may share state."""
 
     observers: tuple[Observer, ...] = ()
     uplink_judges: tuple[UplinkJudge, ...] = ()

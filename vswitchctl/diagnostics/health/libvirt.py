@@ -1,4 +1,4 @@
-"""Observe the libvirt daemons of this host."""
+"""Check that the libvirt daemons of this host reply."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ START_REMEDY = "Start libvirt: systemctl restart libvirtd (with modular daemons,
 
 
 def needs_libvirt(intent: Intent) -> bool:
-    """Check whether a topology has VMs, or a network that VMs can join by name."""
+    """Check whether any topology declares a VM or publishes a network in libvirt."""
     return any(
         libvirt_names(stored.topology) or Vm in map(type, stored.topology.nodes.values())
         for stored in intent.values()

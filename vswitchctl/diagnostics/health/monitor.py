@@ -21,15 +21,18 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 CACHE_INTERVAL: Final = scaled(1.0)
-"""A result is reused for this many seconds, which limits the rate of probes."""
+"""The result of a health check is cached for this many seconds, to limit the rate of probes."""
 
 OBSERVATION_TIMEOUT: Final = scaled(3.0)
-"""If an observer runs for longer than this many seconds, the health of its components is unknown."""
+"""If a health check runs for longer than this many seconds, its result is 'unknown'."""
 
 
 @dataclass(slots=True)
 class _Observation:
-    """One run of an observer. `pass_number` identifies the reconcile pass on which the run is based."""
+    """One run of a health check.
+
+    `pass_number` identifies the last reconcile pass before the check started.
+    """
 
     pass_number: int
     deadline: float
@@ -74,7 +77,7 @@ class HealthMonitor:
         return tuple(view for view in views if not kinds or view.kind in kinds)
 
     def _start(self, observer: Observer, snapshot: HealthSnapshot) -> _Observation:
-        """Run an observer in a new thread, unless its current or most recent run can be reused."""
+        """Start a health check in a new thread, unless it is already running or has a cached result."""
         observation = self._observations.get(observer)
         if observation is None or not observation.is_reusable(observer, snapshot.last_pass.number):
             observation = _Observation(snapshot.last_pass.number, time.monotonic() + OBSERVATION_TIMEOUT)
@@ -106,7 +109,7 @@ def _fill_in_defaults(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
 
 
 def _unknown_parts(observer: Observer, snapshot: HealthSnapshot, reason: str) -> tuple[HealthView, ...]:
-    """Return an 'unknown' health report for each kind of component that a failed observer covers."""
+    """Return health reports with the state 'unknown' for a check that failed or timed out."""
     return tuple(
         HealthView(
             host=snapshot.host,

@@ -12,7 +12,7 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
 PROBE_TIMEOUT: Final = scaled(1.0)
-"""An observer waits this many seconds for the replies to its probes. It repeats the probes meanwhile."""
+"""A health check repeats its probe packets for up to this many seconds until they get a reply."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,4 +36,4 @@ class Observer:
     observe: Callable[[HealthSnapshot], Iterable[HealthView]]
     is_cached: bool = True
     order: int = 1000
-    """The monitor sorts the observers' results by `order`, with the lowest value first."""
+    """`order` is the position of this check in the health report. Lower values come first."""

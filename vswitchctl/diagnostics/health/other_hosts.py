@@ -7,7 +7,7 @@ from vswitchctl.model.views.health import Health, HealthView, host_cause
 
 
 def missing_host(host: str) -> HealthView:
-    """Return the health of a host that a topology names, but that has never connected to the database."""
+    """Return a 'down' report for a declared host that has never connected to the database."""
     return HealthView(
         host=host,
         kind="host",

@@ -1,4 +1,4 @@
-"""Observe this host's daemon and its Open vSwitch."""
+"""Check the health of the vswitchctl daemon and of Open vSwitch on this host."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ SWITCH_TIMEOUT: Final = scaled(2.5)
 
 
 def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]) -> list[Observer]:
-    """Return the health observers for this host's daemon and for Open vSwitch.
+    """Return the health checks for this host's daemon and for Open vSwitch.
 
-    `process_problems` describes the servers of this host that keep failing.
+    `process_problems` returns a message for each supervised process that keeps failing.
     """
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
-        # The switch's health is never cached. After an outdated "ok", callers would query a stopped switch
-        # and wait for long timeouts.
+        # The health of Open vSwitch is never cached.
+        # An outdated "ok" would cause callers to query a stopped switch and wait for long timeouts.
         Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 
@@ -52,9 +52,9 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Yield the health report of Open vSwitch, and a copy of the report for each local bridge.
+    """Yield the health report of Open vSwitch, and then the same result for each local bridge.
 
-    The copies have an empty name.
+    The `name` field is empty in the reports for the bridges.
     """
     switch = _switch_health(sources, snapshot)
     yield switch

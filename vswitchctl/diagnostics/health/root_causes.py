@@ -1,7 +1,7 @@
 """Decide which faults are consequences of other faults.
 
-The `apply` command uses this module without loading pydantic, so the functions read only the JSON fields of a
-HealthView.
+`vswitchctl apply` uses this module without loading pydantic. The functions may therefore read the JSON fields
+of a health report, but must not use the methods or properties of HealthView.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ def group_by_cause(faults: Iterable[HealthView]) -> dict[str, list[HealthView]]:
 
 
 def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:
-    """Return the faults in their original order, but omit those that are consequences of another cause."""
+    """Return only the faults that are root causes, in their original order."""
     roots = root_causes(group_by_cause(faults))
     return [fault for fault in faults if roots[fault.cause] == fault.cause]
 
 
 def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each cause to its root cause. A cause that no other cause explains is its own root cause."""
+    """Map the cause ID of each fault to its root cause ID. A root cause maps to itself."""
     explanations = _find_explanations(faults_by_cause)
     roots = {}
     for cause in faults_by_cause:
@@ -40,10 +40,10 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
 
 
 def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each fault cause to the underlying cause that explains it. The result has no cycles.
+    """Map each group of faults to the underlying failure, such as a stopped switch, by cause ID.
 
-    A cause counts as explained only if all of its faults are explained. Otherwise, an unrelated fault could
-    hide a real problem.
+    A group is included only if every fault in it results from an underlying failure. Without this rule, an
+    unrelated failure could hide a real problem. The mapping has no cycles.
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):
@@ -63,7 +63,7 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
 
 
 def _is_down(faults: Iterable[HealthView]) -> bool:
-    """Check whether a component is down. A degraded component never explains another fault."""
+    """Check whether a component is down. Only then is it blamed for the faults of other components."""
     return any(fault.health == "down" for fault in faults)
 
 

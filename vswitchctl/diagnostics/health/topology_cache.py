@@ -17,20 +17,20 @@ T = TypeVar("T")
 
 
 class TopologyCache(Generic[T]):
-    """A cache that calls `derive(stored, host)` again only if the topology has changed."""
+    """A cache for data that is computed from each topology. A change of the topology refreshes it."""
 
     def __init__(self, derive: Callable[[Stored, str], list[T]]) -> None:
         self._derive = derive
         self._results: dict[str, Latest[list[T]]] = {}
 
     def items(self, snapshot: HealthSnapshot) -> Iterator[T]:
-        """Yield the items that `derive` returns for each topology, using cached results if possible."""
+        """Yield the cached items of all topologies, and recompute them for each changed topology."""
         self._results = {name: self._results.get(name) or Latest(self._derive) for name in snapshot.intent}
         for name, stored in sorted(snapshot.intent.items()):
             yield from self._results[name](stored, snapshot.host)
 
 
 def is_applied(topology: str, intent: Intent, last_pass: Pass) -> bool:
-    """Check that a reconcile pass has worked on the topology's current generation."""
+    """Check whether the last reconcile pass processed the current version of the topology."""
     stored, outcome = intent.get(topology), last_pass.outcomes.get(topology)
     return stored is not None and outcome is not None and outcome.generation == stored.generation

@@ -21,10 +21,11 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 class UplinkPlace(NamedTuple):
-    """An uplink that is linked to a bridge.
+    """The location of an uplink.
 
-    `place` is the host or the remote switch that has the bridge, and `host` is the host that manages it.
-    `port` is the port of the bridge that leads to the uplink. For a bond, that is a patch port.
+    - `place` is the host or the remote switch on which the uplink's bridge runs.
+    - `host` is the host whose daemon manages the bridge.
+    - `port` is the bridge port that leads to the uplink. For a bond, it is a patch port.
     """
 
     topology: str
@@ -48,16 +49,17 @@ class UplinkPlace(NamedTuple):
         return bond_ports(self.topology, self.name, self.port.bridge).port if self.node.bonded else self.port
 
     def source(self, stored: Stored) -> str | None:
-        """Return the location in the topology file that declares the uplink, or else its LAN."""
+        """Return the file and line that declare the uplink. Fall back to the declaration of its LAN."""
         return stored.source(self.entity) or stored.source(f"nodes/{self.node.lan}")
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The uplinks and tunnel addresses of a topology.
+    """The uplinks, node locations and tunnel addresses of a topology.
 
-    `uplinks` holds the uplinks of all hosts by name. `places` maps each node to its host or remote switch.
-    `addresses` maps each host or remote switch to its tunnel address.
+    - `uplinks` holds the uplinks of all hosts by name.
+    - `places` maps each node to its host or remote switch.
+    - `addresses` maps each host or remote switch to its tunnel address.
     """
 
     uplinks: Mapping[str, UplinkPlace]
@@ -108,9 +110,9 @@ class Layouts:
 
 
 def read_switch(loop: LoopHandle, stored: Stored, place: str) -> ObservedOvs | None:
-    """Return the state of the local or a remote switch, or None if the state is not available.
+    """Read the Open vSwitch database of a local or remote switch. Return None if that fails.
 
-    The switch's health check and the sync status already report an unreachable Open vSwitch database.
+    No error is raised, because the switch's health check and the sync status already report the failure.
     """
     if is_switch(place):
         switch = remote_switches(stored.topology)[place]

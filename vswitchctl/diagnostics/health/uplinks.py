@@ -1,6 +1,6 @@
-"""Read the link states of each uplink's devices.
+"""Check the health of uplinks, based on the link states of their network devices.
 
-The feature that implements an uplink derives the uplink's health from these states.
+This module reads the link states. The feature that implements each kind of uplink evaluates them.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from vswitchctl.reconcile.handle import LoopHandle
 UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
 """An `UplinkJudge` computes the health of an uplink from the states of its devices and its switch.
 
-The function returns None for a kind of uplink that another feature implements.
+The function returns None if it does not handle this kind of uplink.
 """
 
 
 class UplinkObserver:
-    """Observes the uplinks of this host and of the remote switches that it manages."""
+    """Checks the health of the uplinks on this host and on the remote switches that it manages."""
 
     def __init__(self, loop: LoopHandle, layouts: Layouts, judges: Sequence[UplinkJudge]) -> None:
         self._loop, self._layouts, self._judges = loop, layouts, judges

@@ -20,9 +20,11 @@ from vswitchctl.topology.members import effective
 class ExpectedInterface:
     """An interface of a VM, as the topology describes it.
 
-    `name` is 'node:MAC', or 'node:MAC.TAG' for a VLAN interface. `domain` is the name or the UUID of the VM
-    in libvirt. `link` owns the switch port. `libvirt_network` is the network's name in libvirt, if it has a
-    name there. `nic_addresses` are the addresses and prefixes that any interface of the same NIC may use.
+    - `name` is 'node:MAC', or 'node:MAC.TAG' for a VLAN interface.
+    - `domain` is the name or the UUID of the VM in libvirt.
+    - `link` identifies the link that connects the interface to its bridge.
+    - `libvirt_network` is the name of the network in libvirt, or ''.
+    - `nic_addresses` lists the addresses and prefixes that the NIC and its VLAN interfaces may use.
     """
 
     owner: Owner
@@ -41,9 +43,9 @@ class ExpectedInterface:
 
 @dataclass(frozen=True, slots=True)
 class RefusedNic:
-    """A NIC that is configured for a libvirt network of vswitchctl, but could not join the network.
+    """A VM NIC that vswitchctl could not add to the network named in the VM's XML.
 
-    If another fault prevented the NIC from joining, `cause` identifies that fault.
+    `cause` identifies the underlying fault, such as an exhausted address range, if there is one.
     """
 
     owner: Owner
@@ -97,7 +99,7 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
     topology = stored.topology.name
     members = {member.mac: member for member in effective(stored.members)} if stored.refused else {}
     for entity, reason in stored.refused.items():
-        # The reason has the form 'NIC <MAC address> ...', so the second word is the MAC address.
+        # The error message begins with 'NIC <MAC address>', so its second word is the MAC address.
         node_name, mac = entity.removeprefix("nodes/"), reason.split()[1]
         if node_name in vms:
             member = members.get(mac)

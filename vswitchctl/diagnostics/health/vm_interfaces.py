@@ -1,4 +1,7 @@
-"""Observe the interfaces of the VMs on this host. docs/design/virtual-machines.md explains the probes."""
+"""Check the health of the VM interfaces on this host by sending probe packets.
+
+docs/design/virtual-machines.md explains the probes.
+"""
 
 from __future__ import annotations
 
@@ -40,13 +43,16 @@ START_TIMEOUT: Final = scaled(5.0)
 """An interface is not reported as faulty for this many seconds after its VM starts, resumes or migrates."""
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
-"""A VM has more time to reply to a probe than a router, because the VM may have to wait for a CPU."""
+"""The probe timeout is longer for VMs than for routers, because a VM may have to wait for a CPU."""
 
 READ_TIMEOUT: Final = scaled(0.5)
 """The health check waits this many seconds when it reloads the state of VMs from libvirt."""
 
 MAX_VM_RELOADS: Final = 50
-"""One health check reloads at most this many VMs from libvirt. Later checks reload the remaining VMs."""
+"""One health check reads the state of at most this many VMs from libvirt.
+
+Later health checks read the remaining VMs.
+"""
 
 _Expected = ExpectedInterface | RefusedNic
 
@@ -70,7 +76,7 @@ class _DomainIndex:
 class _Evidence:
     """The ports, MTUs and probe replies that one health check of the VMs has collected.
 
-    `senders` has an entry for each TAP device that was probed.
+    `senders` holds the source IP and MAC addresses that were seen on each probed TAP device.
     """
 
     snapshot: HealthSnapshot
@@ -102,8 +108,8 @@ class InterfaceObserver:
         domains = self._index(driver.read())
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
-        # Reload suspect VMs from libvirt. A VM may have stopped during the probes, and libvirt sends no event
-        # when a link state changes.
+        # If a VM seems faulty or cannot be probed, read its state from libvirt again.
+        # A VM may have stopped during the probes, and libvirt sends no event when a link state changes.
         suspect_uuids = {
             domain.uuid
             for part, verdict in zip(parts, verdicts, strict=True)
@@ -145,7 +151,7 @@ class InterfaceObserver:
             evidence.mtus = read_mtus({device for _, device in plugged})
         addressed = [(part, device) for part, device in plugged if part.interface.ip]
         if addressed:
-            # The import of os-ken's packet library is slow, so a host without VMs avoids it.
+            # Import the probe code only when it is needed, because os-ken's packet library loads slowly.
             from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
 
             former_addresses = self._history.former_addresses
@@ -231,7 +237,7 @@ def _find_nic(domain: Domain, mac: str) -> DomainInterface | None:
 
 
 def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
-    """Report a NIC that the last reconcile pass refused or failed to connect."""
+    """Return 'down' if the last reconcile pass could not connect the VM's NIC to its bridge."""
     snapshot = evidence.snapshot
     last_pass = snapshot.last_pass
     outcome = last_pass.outcomes.get(part.owner.topology)

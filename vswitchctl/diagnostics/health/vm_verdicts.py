@@ -13,11 +13,13 @@ from vswitchctl.model.views.health import Health
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The health of an interface. `problem` is a sentence that begins with 'the VM'.
+    """The result of the health check of a VM interface.
 
-    `lacks_lease` is set if a stopped DHCP service would explain the fault. `max_packet` is set if only larger
-    packets are lost. `ip_version` is set if only packets of that version are lost. `explained_by` has the
-    same meaning as in a HealthView.
+    - `problem` describes the fault in a sentence that begins with 'the VM'.
+    - `lacks_lease` is true if a stopped DHCP service would explain the fault.
+    - `max_packet` is the largest packet size that works, if only large packets are lost.
+    - `ip_version` is 4 or 6 if only IPv4 or only IPv6 is affected.
+    - `explained_by` lists the IDs of the possible root causes.
     """
 
     health: Health
@@ -58,7 +60,7 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
     """Return the health of an interface whose MAC address matches no NIC of the running VM."""
-    if expected.has_joined:  # The host is about to delete the interface from the topology.
+    if expected.has_joined:  # The NIC was added through libvirt, and will soon leave the topology.
         return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
     return Verdict(
@@ -82,8 +84,8 @@ def judge_nic(
             f"the VM has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
-    # If the topology file declares the NIC, the file overrides the source in the VM's XML. The source is then
-    # wrong only if it names a different vswitchctl network.
+    # If the topology file declares a NIC, the file overrides the source network in the VM's XML.
+    # The XML of a declared NIC is wrong only if it names a different vswitchctl network.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:

@@ -24,7 +24,7 @@ from vswitchctl.topology.queries.routing import router_of
 
 
 class _AddressUse(NamedTuple):
-    """A used or reserved address or address range. The fields mean the same as in AddressView."""
+    """An IP address or address range that is used or reserved in a network."""
 
     network: str
     address: str
@@ -100,7 +100,7 @@ def _count_addresses(spans: Iterable[Span]) -> int:
 
 
 def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
-    """Yield the entries of `allowed` that name one address, such as a virtual IP."""
+    """Yield the single IP addresses, such as virtual IPs, in a list of allowed address pairs."""
     for pair in allowed:
         if pair.ip and (span := Span.of(pair.ip)).first == span.last:
             yield strip_prefix_length(pair.ip)
@@ -167,8 +167,8 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
             yield _AddressUse(network, address, kind, entity, end, mac, host, is_offered)
         for address in _single_addresses(interface.allowed):
             yield _AddressUse(network, address, "allowed", entity, end, host=host)
-    # A NIC can be rejected after its addresses were allocated. The NIC then has no interface in the topology,
-    # but still occupies the addresses.
+    # A NIC can be rejected after its IP addresses were allocated.
+    # A rejected NIC has no interface in the topology, but still occupies its IP addresses.
     for member in effective(stored.members):
         for address in map(strip_prefix_length, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:

@@ -1,6 +1,6 @@
 """Serve API queries about the stored topologies, their objects and their history.
 
-The objects come from the intent database, and their sync status comes from the last reconcile pass.
+The objects come from the topology database. Their sync status comes from the last reconcile pass.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class DeclaredService:
     """Serves queries about stored topologies. The class is thread-safe and never reads the switch."""
 
     def __init__(self, store: Database, loop: LoopHandle, peers: Peers | None = None) -> None:
-        """Create the service. `peers` connects to the other hosts' daemons, or is None without peers."""
+        """Create the service. `peers` is the optional client for the daemons of other hosts."""
         self._declared = store
         self._loop = loop
         self._part_peers = peers
@@ -76,7 +76,7 @@ class DeclaredService:
         return self._build_details([self.stored(name)], everywhere)[0]
 
     def details(self, *, everywhere: bool = False) -> tuple[TopologyDetail, ...]:
-        """Return the details of all topologies, sending at most one request to each other host."""
+        """Return the details of all topologies. Each remote host receives at most one request."""
         return self._build_details(self._each(), everywhere)
 
     def _build_details(self, intent: Sequence[Stored], everywhere: bool) -> tuple[TopologyDetail, ...]:
@@ -104,7 +104,7 @@ class DeclaredService:
         return self.stored(topology).topology
 
     def stored(self, topology: str) -> Stored:
-        """Return a consistent snapshot of a topology, its generation and its source locations.
+        """Return a consistent snapshot of a topology, with its version and source line numbers.
 
         Raise NotFound if the topology does not exist.
         """
@@ -115,7 +115,7 @@ class DeclaredService:
         return host_labels(stored.topology for stored in self._each())
 
     def history(self, topology: str) -> tuple[GenerationView, ...]:
-        """Return the retained generations of a topology, even if the topology was destroyed.
+        """Return the saved versions (generations) of an existing or destroyed topology.
 
         Raise NotFound if the topology is unknown.
         """
@@ -125,7 +125,7 @@ class DeclaredService:
         return tuple(generation_views(topology, generations, current, unconfirmed))
 
     def changes(self, latest: int) -> tuple[GenerationView, ...]:
-        """Return the most recent generations across all topologies, including destroyed topologies."""
+        """Return the most recent changes to all topologies, including destroyed topologies."""
         current = {name: stored.generation for name, stored in self._declared.read().items()}
         changes = [(name, entry) for name, history in self._declared.histories().items() for entry in history]
         changes.sort(key=lambda change: change[1].time or datetime.min.replace(tzinfo=UTC))
@@ -146,7 +146,7 @@ class DeclaredService:
         return TopologyDocument(topology=document, sources=dict(sources), exact=True)
 
     def links(self) -> tuple[LinkView, ...]:
-        """Return the links of all topologies that have at least one endpoint on this host."""
+        """Return each link that has at least one endpoint on this host."""
         last_pass = self._loop.snapshot().last_pass
         states = Statuses(last_pass)
         return tuple(view for stored in self._each() for view in link_views(stored, states, self._loop.host))
@@ -169,9 +169,9 @@ class DeclaredService:
     def list_with_status(
         self, build_views: Callable[[Stored, StatusOf], Iterable[AnyView]], *, everywhere: bool = False
     ) -> tuple[AnyView, ...]:
-        """Call `build_views` with each topology and a sync status lookup, and return all results.
+        """Build API objects that include their sync status, for all stored topologies.
 
-        If `everywhere` is set, the status covers all hosts.
+        `build_views` is called once for each topology. If `everywhere` is set, the status covers all hosts.
         """
         intent = self._each()
         worst = self._statuses(intent, self._request_remote_states(intent) if everywhere else None).worst
@@ -196,7 +196,10 @@ class DeclaredService:
         return tuple(view for view in views if everywhere or view.host in ("", self._loop.host))
 
     def _request_remote_states(self, intent: Collection[Stored]) -> RemoteStates | None:
-        """Request the topologies' sync status from the other hosts. Return None without peers."""
+        """Request the sync status of the topologies from the other hosts.
+
+        Return None if this daemon has no client for other hosts.
+        """
         if self._part_peers is None:
             return None
         return request_remote_states(intent, self._loop.host, self._declared.hosts, self._part_peers)
@@ -214,7 +217,7 @@ class DeclaredService:
     def _views(self, intent: Sequence[Stored], elsewhere: RemoteStates | None) -> tuple[TopologyView, ...]:
         last_pass = self._loop.snapshot().last_pass
         states: dict[str, State] = {}
-        # For a topology that does not use this host, show the status that its hosts last reported.
+        # If a topology runs only on remote hosts, show the status that they last reported.
         if elsewhere is None:
             absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
             reports = self._declared.all_reports() if absent else {}

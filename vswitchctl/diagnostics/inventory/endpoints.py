@@ -31,7 +31,10 @@ def node_hosts(stored: Stored) -> dict[str, str]:
 
 
 def node_views(stored: Stored, worst: StatusOf) -> Iterator[NodeView]:
-    """Yield every node. The status of a namespace or VM includes its interfaces and their links."""
+    """Yield the API view of every node in a topology.
+
+    A namespace or VM counts as in sync only if its interfaces and their links are in sync.
+    """
     topology, hosts, domains = stored.topology, node_hosts(stored), _domain_names(stored)
     links = _links_by_end(stored)
     for name, node in topology.nodes.items():
@@ -56,7 +59,7 @@ def node_views(stored: Stored, worst: StatusOf) -> Iterator[NodeView]:
 
 
 def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
-    """Yield every interface. The status of an interface includes its link."""
+    """Yield the API view of every interface. An interface is in sync only if its link is in sync."""
     topology, hosts, domains = stored.topology, node_hosts(stored), _domain_names(stored)
     links, members = _links_by_end(stored), _members_by_end(stored)
     for end, interface in topology.endpoints().items():
@@ -83,7 +86,10 @@ def interface_views(stored: Stored, worst: StatusOf) -> Iterator[InterfaceView]:
 
 
 def portgroup_views(stored: Stored) -> Iterator[PortGroupView]:
-    """Yield every port group. A network in libvirt has a default group even if the file declares none."""
+    """Yield the API view of every port group.
+
+    A network that is published in libvirt always has a default port group.
+    """
     interfaces = defaultdict[tuple[str, str], list[str]](list)
     for end, member in _members_by_end(stored).items():
         interfaces[member.network, member.portgroup or DEFAULT_GROUP].append(end)
@@ -116,8 +122,8 @@ def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[
 def _domain_names(stored: Stored) -> dict[str, str]:
     """Return the libvirt domain name of each VM node.
 
-    If a VM joined a network through libvirt, its node stores only the UUID. The name then comes from the VM's
-    membership record.
+    If a VM joined a network through libvirt, the topology holds only its UUID. The name then comes from the
+    database record that was created when the VM joined.
     """
     names = {member.domain: member.domain_name for member in effective(stored.members)}
     nodes = stored.topology.nodes.items()
@@ -125,7 +131,7 @@ def _domain_names(stored: Stored) -> dict[str, str]:
 
 
 def _members_by_end(stored: Stored) -> dict[str, Member]:
-    """Return the membership record of each interface that joined its network through libvirt."""
+    """Return the database record of each VM NIC that joined its network through libvirt."""
     members = {(member.domain, member.mac): member for member in effective(stored.members)}
     return {
         f"{name}:{interface}": members[node.domain, interface]

@@ -29,10 +29,10 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(5.0)
-"""Another daemon has this many seconds to reply to a request that does not involve reading its switch."""
+"""A remote daemon must reply within this many seconds if it does not need to query Open vSwitch."""
 
 MAX_REASONS = 5
-"""The status of a topology lists the reasons of at most this many hosts."""
+"""The status message of a topology describes the problems of at most this many hosts."""
 
 
 def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterator[PartView]:
@@ -58,10 +58,10 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
 
 @dataclass(frozen=True, slots=True)
 class RemoteStates:
-    """The sync status of topologies on other hosts.
+    """The sync status of topologies on remote hosts.
 
-    `topologies` holds the status by topology name and host. `entities` holds the objects that are not in sync
-    or whose status is unknown.
+    - `topologies[name][host]` is the status of one topology on one host.
+    - `entities` holds the status of each topology object that is not known to be in sync.
     """
 
     topologies: Mapping[str, Mapping[str, State]] = field(default_factory=dict)
@@ -71,7 +71,7 @@ class RemoteStates:
 def request_remote_states(
     intent: Collection[Stored], host: str, known: Callable[[], Mapping[str, StoredHost]], peers: Peers
 ) -> RemoteStates:
-    """Request the sync status of the given topologies from every other host that they use."""
+    """Request the sync status of the given topologies from the remote hosts on which they run."""
     peer_hosts = {peer for stored in intent for peer in stored.hosts} - {host}
     if not peer_hosts:
         return RemoteStates()

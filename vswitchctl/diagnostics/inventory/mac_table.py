@@ -29,7 +29,7 @@ from vswitchctl.topology.graph.paths import LinkIndex, wires
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
 """The switch records learned MAC addresses, refused MAC addresses and BPDUs in these OpenFlow tables.
 
-The tables are read together for the `macs` command, `doctor` and events.
+One dump of the tables serves the `macs` command, the `doctor` command and fault detection.
 """
 
 _MAC = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}")
@@ -78,7 +78,7 @@ class Macs:
 
     @property
     def bridges(self) -> tuple[str, ...]:
-        """Return the bridges whose learned MAC addresses the query needs."""
+        """Return the bridges from which learned MAC addresses must be read for the query."""
         if self._query.kind == "declared":
             return ()
         topologies = {stored.topology.name for stored in self._stored}
@@ -121,7 +121,7 @@ class Macs:
         )  # fmt: skip
 
     def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
-        """Yield the learned and refused MAC addresses in a bridge's flows that match the query."""
+        """Yield the learned and refused MAC addresses of a bridge, filtered by the query."""
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
@@ -148,8 +148,9 @@ class Macs:
         ofport = int(port[1], 16)
         neighbour = self._names.behind.get((bridge, ofport), "")
         if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
-            # Skip a declared MAC address on its own port. The switch records such an address after a
-            # migration, or if it refused a frame because of another header field.
+            # Skip an endpoint's declared MAC address if it was seen on the endpoint's own port.
+            # The switch can record a declared MAC address after a VM migration.
+            # A frame that is refused because of another header also has its MAC address recorded.
             return None
         owner = self._names.port_owners.get((bridge, ofport))
         entity = "" if owner is None else owner.entity
@@ -215,8 +216,10 @@ def mac_views(
 ) -> tuple[MacView, ...]:
     """Return the matching MAC table entries, sorted by topology, network, MAC, kind and bridge.
 
-    `read` returns the learned flows of a bridge, and its errors propagate. `leases` is called only if the
-    query includes declared MAC addresses. An invalid query raises NotFound or UserError.
+    `read` returns the flows that a bridge has learned. `leases` returns the IP addresses of VMs, and is
+    called only if the query includes declared MAC addresses.
+
+    Raise NotFound or UserError if the query is invalid. Errors from `read` are not caught.
     """
     macs = Macs(names, query)
     views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))

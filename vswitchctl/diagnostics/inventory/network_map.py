@@ -94,9 +94,10 @@ def _declared_lans(topology: Topology) -> dict[str, list[str]]:
 
 
 def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
-    """Return the uplinks of each implicit LAN, which arises if several hosts use the same VLAN tag.
+    """Return the uplinks of each physical LAN that the topology implies but does not declare.
 
-    The generated name of such a LAN contains a space, so it cannot clash with the name of a node.
+    Uplinks on several hosts imply a LAN if they use the same VLAN tag. The LAN gets a name such as 'VLAN 10'.
+    The space in the name prevents a clash with node names.
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
     switches: dict[str, dict[str, str]] = defaultdict(dict)

@@ -1,4 +1,4 @@
-"""Build the API views of networks, host labels and generations."""
+"""Build the API views of networks, host labels and topology versions (generations)."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def generation_views(
 
 
 def declared_fields(stored: Stored, section: str, name: str, value: Any) -> dict[str, Any]:
-    """Return the fields that the API views of all declared objects share (see DeclaredView)."""
+    """Return the common API fields of a topology object, such as its name and description."""
     entity = f"{section}/{name}"
     return {
         "topology": stored.topology.name,

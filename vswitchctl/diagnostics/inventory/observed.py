@@ -42,8 +42,9 @@ class ObservedService(DeclaredService):
     ) -> None:
         """Create the service for one host.
 
-        `here` is a database that contains at least the topologies of this host. `problems` returns messages
-        about local servers that keep exiting and about a damaged local database member.
+        - `here` is the database from which the topologies of this host are read.
+        - `problems` returns error messages if local processes keep exiting or the local database replica is
+          damaged.
         """
         super().__init__(store, loop, peers)
         self._host = host
@@ -131,7 +132,7 @@ class ObservedService(DeclaredService):
                 )
             )  # fmt: skip
         for name, linux in sorted(last_pass.desired.netlink.linux_bridges.items()):
-            if linux.owner.entity.startswith("links/"):  # Skip a Linux bridge that only implements a link.
+            if linux.owner.entity.startswith("links/"):  # Hide the helper bridges of links.
                 continue
             status, reason = states.of(linux.owner)
             views.append(

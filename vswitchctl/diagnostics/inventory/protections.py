@@ -1,6 +1,6 @@
-"""Report the kernel settings, such as tc filters, that protect a host from its endpoints.
+"""Report the kernel settings, such as tc filters, that protect a host from VMs and namespaces.
 
-These protections work outside the OpenFlow tables. `doctor` and `verify` both use this report.
+These protections work outside the OpenFlow tables. The commands `doctor` and `verify` use this report.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ UPLINK_REMEDY = (
 
 
 class ProtectionService:
-    """Reads the state of the filters that protect this host from its endpoints.
+    """Reads the state of the tc filters that protect this host from its VMs and namespaces.
 
     The class is thread-safe and does not wait for the reconcile loop.
     """
@@ -46,7 +46,7 @@ class ProtectionService:
         self._loop = loop
 
     def views(self) -> tuple[ProtectionView, ...]:
-        """Return the protection status of this host's devices, DHCP services, uplinks and VM NICs.
+        """Report how the host is protected at each device, DHCP service, uplink and VM NIC.
 
         Raise ApplyError if the kernel's state cannot be read.
         """
@@ -77,7 +77,7 @@ def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView
 
 
 def service_views(namespaces: Mapping[str, NamespaceSpec]) -> Iterator[ProtectionView]:
-    """Check for each DHCP and DNS service that it forwards no packets and filters its requests."""
+    """Check that each DHCP and DNS namespace has IP forwarding off and has its DHCP tc filter."""
     for name, spec in namespaces.items():
         if not spec.owner.entity.startswith("networks/"):
             continue
@@ -150,7 +150,7 @@ def _uplink_views(
 
 
 def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[ProtectionView]:
-    """Describe the NICs that are unprotected from the start of their VM until the daemon connects them."""
+    """Report the NICs through which a starting VM can reach the host until the daemon connects them."""
     nics = {
         (name, nic.mac): nic
         for domain in domains.domains
@@ -186,7 +186,10 @@ def _is_own_linux_bridge(node: object) -> bool:
 
 
 def _describe_initial_attachment(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
-    """Describe where libvirt first puts a NIC's TAP device. Return '' if the device is protected there."""
+    """Describe where libvirt attaches a NIC's TAP device when the VM starts.
+
+    Return '' if the VM cannot reach the host from there.
+    """
     if nic.type == "ethernet":
         return "libvirt leaves the TAP device in the host's network namespace"
     if nic.type == "network" and nic.source not in own_networks:

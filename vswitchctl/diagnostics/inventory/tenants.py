@@ -1,7 +1,7 @@
 """Build the API views of tenants.
 
-The objects of each tenant are computed once for each topology document. Their sync status comes from the last
-reconcile pass.
+The list of each tenant's networks, endpoints and links is cached until the topology changes. Their sync
+status comes from the last reconcile pass.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, TenantObjects
 
 
 def layouts(*topologies: Topology) -> Iterator[object]:
-    """Yield the topology fields that `owned_by_tenants` reads, for use as its cache key.
+    """Yield the name, tenants, networks, nodes and links of each topology, as a cache key.
 
-    A change that affects only policies leaves these fields identical, so the cache stays valid.
+    The key omits policies such as ACLs, so editing a policy does not invalidate the cached tenant data.
     """
     for topology in topologies:
         yield from (

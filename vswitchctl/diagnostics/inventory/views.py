@@ -39,7 +39,7 @@ TOPOLOGY_WIDE_STATUSES = frozenset({Status.STALE, Status.APPLYING})
 
 
 def worst_state(states: Iterable[State]) -> State:
-    """Return the first state that has the worst status, or 'in sync' if `states` is empty."""
+    """Return the worst sync status and its reason, or 'in sync' if `states` is empty."""
     return min(states, key=lambda state: WORST_FIRST.index(state[0]), default=(Status.IN_SYNC, ""))
 
 
@@ -52,10 +52,10 @@ class Statuses:
         elsewhere: Mapping[Owner, State] | None = None,
         here: Mapping[str, Collection[str]] | None = None,
     ) -> None:
-        """Combine the last reconcile pass with the status that other hosts report.
+        """Combine the result of the last reconcile pass with the status that remote hosts report.
 
-        `elsewhere` holds the objects that are not in sync on other hosts. `here` lists this host's objects
-        for each topology that also uses other hosts.
+        - `elsewhere` holds the objects that are out of sync on remote hosts.
+        - `here` lists the local objects of each multi-host topology.
         """
         self._last = last
         self._remote_states = elsewhere or {}
@@ -97,7 +97,7 @@ class Statuses:
         )
 
     def uncertain(self, topology: str) -> AbstractSet[str] | None:
-        """Return the objects of a topology that may be out of sync, or None if any object may be."""
+        """Return the objects of a topology that may be out of sync. None means all objects."""
         outcome = self._last.outcomes.get(topology)
         if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
@@ -232,10 +232,10 @@ def flow_changes(
 def meter_changes(
     bridge: str, delta: Delta[int, MeterValue], owners: Mapping[tuple[str, int], Owner], stored: Stored
 ) -> Iterable[ChangeView]:
-    """Yield the planned changes to the meters of a bridge.
+    """Yield the planned changes to the OpenFlow meters of a bridge.
 
-    Each change shows the rate limit, because a meter ID means little to the user. A deleted meter has no
-    owner, so its change is attributed to the bridge.
+    Each change shows the rate limit, because a meter ID means little to the user. A deleted meter no longer
+    belongs to a topology object, so it is listed under its bridge.
     """
     rows = [(Action.ADD, meter, meter_text(value)) for meter, value in delta.add.items()]
     rows += [

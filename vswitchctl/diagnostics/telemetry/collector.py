@@ -57,8 +57,7 @@ class Collector:
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics for one Prometheus scrape.
 
-        A failed switch or database does not raise an exception. Its metrics are omitted, and its `_up` gauge
-        is 0.
+        If a switch or database is unreachable, its metrics are omitted and its `_up` gauge is 0.
         """
         last_pass = self._loop.snapshot().last_pass
         health = self._health(())

@@ -41,8 +41,7 @@ class PortTraffic:
 class RuleTraffic:
     """The traffic counters of one ACL rule.
 
-    `tenant` is the only tenant that uses the ACL. The field is empty if no tenant or several tenants use the
-    ACL.
+    `tenant` is set only if exactly one tenant uses the ACL.
     """
 
     topology: str
@@ -174,8 +173,7 @@ class _Sum:
 def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[TopView, ...]:
     """Return the traffic rates of ports, rules, tenants or bridges, with the busiest first.
 
-    `counts` holds the differences between two readings. Its `moment` fields hold the seconds between the
-    readings.
+    `counts` holds the increase of the counters between two readings, and the seconds between the readings.
     """
     seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
     sums = _sum_rules(names, tenants, counts) if by == "rule" else _sum_ports(by, names, tenants, counts)

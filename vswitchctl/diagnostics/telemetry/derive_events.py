@@ -21,11 +21,11 @@ from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges
 MAX_EVENTS_PER_KIND = 100
 """A reconcile pass records at most this many events of one kind for each topology.
 
-A larger group is replaced by a single event that states the count.
+If there are more events, one summary event replaces them.
 """
 
 OpenDrift = Mapping[Owner, Drift]
-"""`OpenDrift` holds the configuration drift of each object until the object matches its topology again."""
+"""`OpenDrift` maps each topology object to its configuration drift that is not repaired yet."""
 
 
 def derive_events(
@@ -120,8 +120,8 @@ def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
 
 def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
     if before.ovs is not None and after.ovs is not None:
-        # Compare through the intermediate state, so that an object which was deleted and then recreated
-        # causes both events.
+        # One reconcile pass can find a deleted bridge or port and create it again.
+        # To report both the deletion and the creation, include the state before the repair.
         between = before.ovs if intermediate is None else intermediate
         for previous, current in ((before.ovs, between), (between, after.ovs)):
             if previous is not current:
@@ -151,7 +151,10 @@ def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewE
 
 
 def _patch_links(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
-    """Return the links that are implemented by patch ports, ignoring the heartbeat patch ports."""
+    """Return the topology links that are implemented by Open vSwitch patch ports.
+
+    Patch ports that carry heartbeats do not count as links.
+    """
     owners = {spec.owner.text: spec.owner for spec in ports.values() if spec.type == "patch"}
     return {text: owner for text, owner in owners.items() if owner.entity.startswith("links/")}
 
@@ -174,9 +177,9 @@ def _bridge_events(previous: Mapping[str, object], current: Mapping[str, object]
     kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
     for kind, changed, others in kinds:
         for name in sorted(changed.keys() - others.keys()):
-            # The value is an Open vSwitch bridge or a Linux bridge, and both types have an owner.
+            # Open vSwitch bridges and Linux bridges both have an `owner` attribute.
             owner: Owner = getattr(changed[name], "owner")  # noqa: B009
-            # Skip a bridge that only implements a link, because the link has its own event.
+            # Skip the helper bridge of a link, because a separate event reports the link.
             if owner.entity.startswith("links/"):
                 continue
             change = "was created" if kind is EventKind.BRIDGE_MADE else "was deleted"

@@ -18,9 +18,9 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 POLL_INTERVAL = scaled(10.0)
-"""The fault detectors run at this interval.
+"""The fault detectors run at this interval, in seconds.
 
-Polling is cheap, because they read small, mostly empty tables.
+Polling is cheap, because the detectors read small OpenFlow tables that are mostly empty.
 """
 RECURRENCE_TIMEOUT = 600.0
 """A recurring fault causes a new event only if it was absent for this many seconds.
@@ -49,7 +49,7 @@ class FaultEvents(Worker, Watcher):
         """Run all detectors once, and return the number of seconds until the next run."""
         try:
             detections = [detect() for detect in self._detectors]
-        except RetryableError as error:  # Another event reports a switch that does not reply.
+        except RetryableError as error:  # An unreachable switch is reported by a separate event.
             LOG.debug("cannot check the switches for faults: %s", error)
             return POLL_INTERVAL
         if unprobed := [detection for detection in detections if detection.suspects - self._probed]:

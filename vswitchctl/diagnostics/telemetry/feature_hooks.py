@@ -1,4 +1,4 @@
-"""The hooks with which a feature's `metrics.py` supplies the values of its metrics.
+"""Define the hooks that a feature implements in its `metrics.py` to export Prometheus metrics.
 
 `metric_families.py` declares the names and the help texts of all metrics.
 """
@@ -41,9 +41,10 @@ class MetricsHooks(Hooks):
     gauges: tuple[FeatureGauge, ...] = ()
     counters: tuple[Family, ...] = ()
     counted_tables: frozenset[int] = frozenset()
-    """`counted_tables` holds the IDs of the OpenFlow tables whose flow counters the `count` hook needs."""
+    """The feature's metrics are computed from the flow counters of these OpenFlow tables."""
     count: Callable[[Intent, Tenants, Counts], Iterable[Increment]] = lambda *_: ()
-    """Return the amounts to add to the feature's metrics, given the traffic since the last scrape.
+    """Return the amounts to add to the feature's counters for the traffic since the last scrape.
 
-    Return an increment of zero for an idle time series. A time series without an increment is deleted.
+    A time series is deleted if it is missing from the result. To keep an idle time series, return zero for
+    it.
     """

@@ -1,7 +1,8 @@
-"""Store the most recent events with sequence numbers in ring buffers in memory.
+"""Store the most recent events, with sequence numbers, in ring buffers in memory.
 
-A subscriber has no queue of its own, and instead requests the events after a sequence number. A slow or stuck
-subscriber therefore uses no memory. The journal reports how many events such a subscriber has missed.
+Each subscriber requests the events after the last sequence number that it has seen. Subscribers have no
+queues, so a slow subscriber uses no memory. The journal tells a slow subscriber how many events it has
+missed.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ ALL = EventFilter()
 _number = attrgetter("number")
 
 _FIELDS = set(EventView.model_fields)
-"""All events share this set of field names. A separate set would take half of each event's memory."""
+"""All event objects share this set of pydantic field names, which halves their memory use."""
 
 Wake = Callable[[], None]
 
@@ -47,9 +48,9 @@ Wake = Callable[[], None]
 class EventBatch:
     """A batch of events for a subscriber, with the oldest event first.
 
-    `last` is the sequence number after which the next read starts. It also advances past events that the
-    filter rejected. `told` counts the events after `last` that were already reported as lost. `more` is true
-    if further matching events are available.
+    - `last` is the sequence number of the last event examined. The next read continues after it.
+    - `told` counts the later events that were already reported as lost, to avoid counting them twice.
+    - `more` is true if further matching events are available.
     """
 
     events: tuple[EventView, ...]
@@ -95,7 +96,10 @@ class _Ring(Sequence[EventView]):
 
 
 class _FairRing(_Ring):
-    """A ring buffer that, when it is full, discards the oldest event of the tenant with the most events."""
+    """A ring buffer that tenants share fairly.
+
+    If the buffer is full, the tenant with the most events loses its oldest event.
+    """
 
     def __init__(self, size: int) -> None:
         super().__init__(size)
@@ -117,7 +121,7 @@ class Journal:
 
     def __init__(self, kept: int = MAX_EVENTS, kept_of_acls: int = MAX_ACL_LINES) -> None:
         self.life = secrets.token_hex(4)
-        """This random ID distinguishes the event numbers of different runs of the daemon."""
+        """This random ID changes when the daemon restarts, which also resets the event numbers."""
         self._acls, self._general_events = _FairRing(kept_of_acls), _Ring(kept)
         self._changed = threading.Condition()
         self._last = 0
@@ -161,9 +165,10 @@ class Journal:
     ) -> EventBatch:
         """Return up to `limit` matching events after the sequence number `number`, oldest first.
 
-        A number that the journal has not reached yet is treated as 0. If events that might have matched were
-        discarded, the batch starts with an `events.lost` event that states their count. Pass the previous
-        batch's `told` as `reported`, so that no loss is counted twice.
+        If `number` is beyond the newest event, reading starts at the beginning. If events that might have
+        matched were discarded, the batch starts with an `events.lost` event that states their count.
+
+        To avoid counting a lost event twice, set `reported` to the `told` field of the previous batch.
         """
         with self._changed:
             if number > self._last:
@@ -213,7 +218,7 @@ class Journal:
             return tuple(self._acls)
 
     def wait(self, true: Callable[[], bool], timeout: float) -> None:
-        """Block until the predicate `true` holds, or until `timeout` seconds have passed.
+        """Block until the given predicate returns True, or until `timeout` seconds have passed.
 
         The predicate is evaluated whenever events are recorded, and must return quickly.
         """

@@ -88,7 +88,10 @@ class CounterService:
         return self._reads.reads
 
     def names(self) -> HostNames:
-        """Return the current names of the switch's port numbers and other IDs. May raise Unreachable."""
+        """Return the lookup tables that translate port numbers and other switch IDs to names.
+
+        Raise Unreachable if the current state cannot be read.
+        """
         return self._flows.names()
 
     def counts(self, not_before: float = 0.0) -> Counts:
@@ -103,7 +106,7 @@ class CounterService:
 
     def _read(self, bridge: str) -> BridgeCounts:
         openflow = self._loop.at(bridge).openflow
-        # Counters are not important enough to wait for an OpenFlow session.
+        # If the OpenFlow session is down, fail immediately instead of waiting for the counters.
         if not openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
         return openflow.counters(bridge, self._tables)

@@ -67,7 +67,7 @@ class Recorder(Watcher):
 
 
 def _port_of(ovs: ObservedOvs, device: PortKey) -> OvsPortSpec | None:
-    """Return the managed port for a device, which is the bond port if the device is a bond member."""
+    """Return the managed Open vSwitch port of a device. For a bond member, return the bond."""
     bonds = (key for key in ovs.bonds if key.bridge == device.bridge)
     candidates = (ovs.owned.ports.get(key) for key in (device, *bonds))
     return next((port for port in candidates if port is not None), None)

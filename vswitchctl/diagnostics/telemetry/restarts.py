@@ -1,4 +1,4 @@
-"""Record restarts of servers in the journal, and report crash loops."""
+"""Record restarts of supervised processes in the event journal, and report crash loops."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 
 
 class RestartEvents(Watcher):
-    """Records an event for each server restart. `read` returns the most recent restarts.
+    """Records an event each time that a supervised process is restarted.
 
-    The class watches the reconcile loop, because the loop runs whenever a server exits or starts.
+    The class looks for restarts after each reconcile pass, because a pass runs whenever a supervised process
+    exits or starts.
     """
 
     def __init__(self, read: Callable[[], tuple[Restart, ...]], journal: Journal) -> None:
@@ -29,7 +30,7 @@ class RestartEvents(Watcher):
             self._journal.record_all([_restart_event(restart) for restart in new])
 
     def problems(self) -> tuple[str, ...]:
-        """Return a message for each server that keeps exiting or fails to start."""
+        """Return a message for each supervised process that keeps exiting or fails to start."""
         return tuple(text for text, _ in restart_problems(self._read(), time.time()).values())
 
 

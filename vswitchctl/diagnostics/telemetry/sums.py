@@ -29,7 +29,10 @@ _TENANT_FAMILIES = (
 
 
 class Sums:
-    """Thread-safe running totals of traffic. A total is dropped when its object leaves the topology."""
+    """Thread-safe running totals of traffic, for example for each tenant or ACL rule.
+
+    A total is deleted when its tenant or rule is deleted from the topology.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

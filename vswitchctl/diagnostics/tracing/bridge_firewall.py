@@ -19,7 +19,7 @@ SYSCTLS = Path("/proc/sys/net/bridge")
 
 
 def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, host: str) -> TraceView:
-    """Add a warning if a delivered packet crosses a local Linux bridge that the firewall filters."""
+    """Add a warning to a successful trace if iptables may drop the packet in a local Linux bridge."""
     names = {source.via or source.end}
     if to is not None:
         names.add(to.via or to.end)
@@ -42,7 +42,7 @@ def add_firewall_warning(view: TraceView, source: Sender, to: Sender | None, hos
 
 
 def _is_filtered(packet: str) -> bool:
-    """Check whether the firewall filters packets of this packet's IP version in Linux bridges."""
+    """Check whether br_netfilter passes this packet to iptables or ip6tables in a Linux bridge."""
     name = "ip6tables" if "ipv6_dst=" in packet else "iptables" if "nw_dst=" in packet else ""
     try:
         return (SYSCTLS / f"bridge-nf-call-{name}").read_text().strip() == "1"

@@ -29,8 +29,9 @@ from vswitchctl.topology.similar_names import suggest_name
 class GivenConnection(NamedTuple):
     """The connection of a traced packet, as the user describes it.
 
-    `state` is empty if conntrack decides the state. `opened` is the 5-tuple of the connection's first packet,
-    or None to use the 5-tuple of the traced packet. `error` is true for an ICMP error about the connection.
+    - `state` is the ct_state to assume. If it is empty, the state is looked up in conntrack.
+    - `opened` is the 5-tuple of the connection's first packet. It defaults to the traced packet's 5-tuple.
+    - `error` is true if the traced packet is an ICMP error about the connection.
     """
 
     state: str = ""
@@ -62,7 +63,7 @@ def look_up_connection(
     `entries` is a function that reads the conntrack entries of the zone.
     """
     if given is None:
-        # Each echo request has its own identifier, so it never belongs to an existing entry.
+        # A new ping has its own ICMP identifier, so it never matches an existing conntrack entry.
         entry = None if connection[0] in ICMP_PROTOCOLS else _find_entry(entries(), connection)
         return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
     opener = given.opened or connection

@@ -23,11 +23,12 @@ _PROTOCOL_NAMES = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
 
 
 def match_conntrack_entry(line: str, connection: Connection) -> tuple[str, int] | None:
-    """Return the state and the mark if a line of dpctl/dump-conntrack describes the packet's connection.
+    """Return a packet's ct_state and ct_mark if a dpctl/dump-conntrack line is its connection.
 
-    For an entry that was transferred from another switch, the result describes the entry as it will be after
-    its first packet has renewed it. An echo request matches any echo entry between the two hosts, because a
-    traced packet has no ICMP identifier.
+    An entry that was transferred from another switch is rewritten when its next packet arrives. The result
+    describes the entry after that rewrite.
+
+    A traced packet has no ICMP identifier, so an echo request matches any ping between the same addresses.
     """
     protocol, *ends = connection
     if not line.startswith(f"{_PROTOCOL_NAMES.get(protocol)},"):

@@ -1,4 +1,4 @@
-"""Define the verdict on a traced packet, and the data that features need to explain the verdict."""
+"""Define the types that say whether a traced packet is delivered or dropped, and why."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from vswitchctl.pipeline.trace_text import TraceStep
 
 
 class Decision(NamedTuple):
-    """The verdict on a traced packet.
+    """The result of a packet trace, such as 'dropped', with its explanation.
 
-    `decided` is the index of the trace step that determined the verdict, if there is such a step. `reason`
-    says why that step drops the packet.
+    `decided` is the index of the trace step that determined the result, or None. If that step drops the
+    packet, `reason` says why.
     """
 
     verdict: Verdict
@@ -32,9 +32,9 @@ class Decision(NamedTuple):
 
 
 class FlowOrigins:
-    """A lookup for the topology entity and the rule from which a flow was compiled.
+    """Looks up the topology object and the rule, such as an ACL rule, that produced a flow.
 
-    `owners` maps each cookie, without its rule number, to an entity.
+    The keys of `owners` are flow cookies without the rule number.
     """
 
     def __init__(self, names: HostNames, owners: Mapping[int, Owner]) -> None:
@@ -42,7 +42,7 @@ class FlowOrigins:
         self._owners = owners
 
     def owner(self, step: TraceStep) -> tuple[Owner, int] | None:
-        """Return the entity and the rule of a step's flow, or None if the flow is unknown."""
+        """Return the topology object and the rule that produced the flow in a trace step, or None."""
         return cookies.resolve(step.cookie, self._owners)
 
     def rule_words(self, owner: Owner, rule: int) -> str:
@@ -54,13 +54,13 @@ class FlowOrigins:
         return f"{noun} {name}".strip() + part + self.line(owner, rule)
 
     def line(self, owner: Owner, rule: int = 0) -> str:
-        """Return ' (FILE:LINE)' for an entity or its rule, or '' if the line is unknown."""
+        """Return ' (FILE:LINE)' for the declaration of an object or rule, or '' if it is unknown."""
         source = self.names.source(owner, rule)
         return f" ({source})" if source else ""
 
 
 class Drop(NamedTuple):
-    """A packet that the flows drop. `last` is the index of the step at which the packet's path ends."""
+    """A traced packet that a switch drops. `last` is the index of the packet's final trace step."""
 
     origins: FlowOrigins
     walk: Walk
@@ -73,6 +73,6 @@ class Drop(NamedTuple):
         return self.walk.steps[self.last]
 
     def with_reason(self, reason: str) -> Decision:
-        """Return the decision that the bridge drops the packet for this reason."""
+        """Return the trace result 'dropped', with the name of the bridge and the given reason."""
         sentence = f"dropped on bridge {self.step.bridge}: {reason}"
         return Decision("dropped", sentence, self.last, reason=reason)

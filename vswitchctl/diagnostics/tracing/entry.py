@@ -23,11 +23,12 @@ from vswitchctl.topology.similar_names import suggest_name
 class Sender:
     """The source of a packet, and the port through which the packet enters a managed bridge.
 
-    `end` is the name of the source: an endpoint ('web1:eth0'), a node ('wan', 'lan0') or a device. `via` is
-    the Linux bridge between the source and the port, if there is one.
+    `end` is the name of the source, such as 'web1:eth0' or 'wan'. `via` names the Linux bridge between the
+    source and the port, if there is one.
 
-    Two fields are set only if the source is not an endpoint. `entity` is the path of the source in the
-    topology. `inside` is the network of the source, if that network is unambiguous.
+    Two fields are set only for a source that is not a VM or namespace interface, such as an uplink:
+    - `entity` identifies the source in the topology, for example 'nodes/wan'.
+    - `inside` names the network of the source, if the network is unambiguous.
     """
 
     stored: Stored
@@ -57,8 +58,8 @@ class Sender:
     def mac_of(self, address: str) -> str:
         """Return the source MAC address that the sender uses with an IP address.
 
-        The result is a virtual MAC address (VRRP) if the interface's `allowed` list permits the IP address
-        only together with that MAC address.
+        The result is normally the interface's own MAC address. An allowed address pair can require a
+        different MAC address, for example for a VRRP virtual IP.
         """
         interface = self.topology.interface(self.end) if self.is_end else None
         if interface is None or not address or address in self.addresses(ip_address(address).version):
@@ -111,7 +112,10 @@ def find_sender(names: HostNames, text: str) -> Sender:
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
-    """Return the endpoint with this name if it is on another host. The result has no bridge and no port."""
+    """Look up an endpoint on a remote host by name. Return None if it is local or unknown.
+
+    The `bridge` and `port` fields of the result are not filled in.
+    """
     stored, name = _resolve_topologies(names, text)
     matches = list(_match_endpoints(stored, name))
     if not matches:
@@ -196,9 +200,10 @@ def _find_sender_by_port(names: HostNames, bridge: str, port: str) -> Sender:
 
 
 def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]:
-    """Return the topologies in which to look for a name, and the name without 'TOPOLOGY/'.
+    """Split 'TOPOLOGY/NAME' into the list of topologies to search and the name to search for.
 
-    For a VM that is named as NETWORK/DOMAIN, the result is its topology and its endpoint.
+    A plain name is searched for in all topologies. If the text names a VM as 'NETWORK/DOMAIN', return the
+    VM's topology and the name of its interface.
     """
     if vms := vm_endpoints(names.intent, text):
         stored, end = _require_single_match(text, vms)
@@ -264,8 +269,10 @@ def _find_endpoint_sender(names: HostNames, stored: Stored, end: str) -> Sender:
 def _find_ingress_bridge(stored: Stored, end: str) -> tuple[str, str, Owner]:
     """Find the Open vSwitch bridge that an endpoint's frames enter first.
 
-    Return the Linux bridge that the frames cross before (or ''), the Open vSwitch bridge, and the entity that
-    owns the ingress port.
+    Return three values:
+    - the Linux bridge to which the endpoint is attached, or ''
+    - the Open vSwitch bridge
+    - the link through which the frames enter the Open vSwitch bridge
     """
     topology = stored.topology
     name = topology.name

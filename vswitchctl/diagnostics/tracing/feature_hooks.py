@@ -1,4 +1,4 @@
-"""Define the hooks with which a feature's `trace.py` explains the path of a packet."""
+"""Define the hooks that a feature implements in its `trace.py` to explain packet traces."""
 
 from __future__ import annotations
 
@@ -18,10 +18,11 @@ from vswitchctl.pipeline.trace_text import Output
 
 
 class StageSteps(NamedTuple):
-    """Consecutive steps of a packet through the tables of one stage.
+    """The consecutive trace steps of a packet in one group of related OpenFlow tables.
 
-    `numbers` has the indexes of the steps. `last_on_bridge` is the index of the packet's last step on the
-    same bridge. `sender` is the endpoint behind the ingress port, or '' if the port has no endpoint.
+    - `numbers` holds the indexes of the steps in the trace.
+    - `last_on_bridge` is the index of the packet's last step on the same bridge.
+    - `sender` names the endpoint at the ingress port, or is '' if the port has no endpoint.
     """
 
     numbers: list[int]
@@ -30,9 +31,10 @@ class StageSteps(NamedTuple):
 
 
 class StageDefinition(NamedTuple):
-    """A group of OpenFlow tables, and the function that describes the steps of a packet through them.
+    """A group of OpenFlow tables that a packet trace shows as one stage.
 
-    If the tables drop the packet and `describe` does not report the drop, the engine adds a stage of `kind`.
+    `describe` explains what the tables did with the packet. If `describe` does not report a drop in these
+    tables, the trace adds the drop automatically and labels it with `kind`.
     """
 
     kind: StageKind
@@ -42,24 +44,27 @@ class StageDefinition(NamedTuple):
 
 @dataclass(frozen=True)
 class TracedService:
-    """A server that a feature connects to a network. A trace also follows the reply of the server."""
+    """A network service, such as DHCP or DNS, whose requests and replies can be traced."""
 
     endpoint: Callable[[str], str]
-    """Return the name of the server's endpoint in a network."""
+    """Return the endpoint name of the DHCP or DNS service in the given network."""
     complete_request: Callable[[TraceRequest, Headers, str], tuple[TraceRequest, Headers]]
-    """Fill in the headers that a client with the given MAC address would send to the server.
+    """Fill in the default headers of a traced request to the service, such as a DHCP request.
 
-    A packet that is not meant for the server stays unchanged.
+    The last argument is the client's MAC address. A packet that is not meant for the service stays unchanged.
     """
     explain_refusal: Callable[[str, Headers], str]
-    """Return why the server of a network drops a packet, or '' if the server accepts the packet."""
+    """Return why the service, such as DHCP, drops a packet, or '' if it accepts the packet."""
     reply_addresses: Callable[[Topology, str, Headers], Headers]
-    """Return the MAC and IP addresses with which the server of a network replies to a packet."""
+    """Return the MAC and IP addresses in the reply that the service, such as DHCP, would send."""
 
 
 @dataclass(frozen=True)
 class TraceHooks(Hooks):
-    """The explanations that a feature adds to a trace. A function returns None if it does not apply."""
+    """The hooks that explain how a feature handles a traced packet.
+
+    A hook returns None if it has no explanation for the packet.
+    """
 
     module: ClassVar[str] = "trace"
 
@@ -67,9 +72,12 @@ class TraceHooks(Hooks):
     drops: Mapping[int, Callable[[Drop], Decision | None]] = field(default_factory=dict)
     """`drops` maps a table ID to the function that explains why that table dropped a packet."""
     policy_tables: frozenset[int] = frozenset()
-    """If several copies of a packet are dropped, the verdict prefers a drop in one of these tables."""
+    """If several copies of a packet are dropped, the trace prefers to report a drop in these tables."""
     find_allowing_step: Callable[[FlowOrigins, Walk, int], int | None] | None = None
-    """Return the step whose rule allowed a packet. The last argument is the step that delivers the packet."""
+    """Return the index of the trace step in which a rule allowed the packet.
+
+    The last argument is the index of the trace step that delivers the packet.
+    """
     describe_crossing: Callable[[Context, Output, str], Stage | None] | None = None
-    """Return the trace stage that describes how the packet travels to the named bridge."""
+    """Describe, for the trace output, how the packet travels from one bridge to the next."""
     services: tuple[TracedService, ...] = ()

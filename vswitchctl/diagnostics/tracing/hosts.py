@@ -1,8 +1,7 @@
-"""Give a trace access to the bridges of all hosts on the packet's path.
+"""Give a packet trace access to the bridges of all hosts on the packet's path.
 
-A trace begins with the local host. If the packet goes to another host or comes from there, the trace requests
-the bridges and the ports from that host's daemon. That daemon also runs the trace commands on its Open
-vSwitch.
+A trace begins on the local host. If the path includes a remote host, the daemon of that host lists its
+bridges and ports, and runs the trace commands on its own Open vSwitch.
 """
 
 from __future__ import annotations
@@ -34,10 +33,10 @@ V = TypeVar("V", bound=View)
 
 
 class Hosts:
-    """The hosts that one trace passes through.
+    """The hosts that one traced packet passes through.
 
-    `names` covers the bridges and the ports of all hosts that the trace has reached so far. Several threads
-    may call `cross` and `ask` at the same time for different hosts. The other methods are not thread-safe.
+    `names` holds the bridge and port names of all hosts that the trace has reached so far. Only the methods
+    `cross` and `ask` may be called concurrently, and each thread must address a different host.
     """
 
     def __init__(
@@ -49,9 +48,9 @@ class Hosts:
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
     ) -> None:
-        """Start with the local host, to which `names`, `owners` and `appctl` belong.
+        """Initialise the trace with the port names, flow cookies and ovs-appctl of the local host.
 
-        `whole` returns all topologies, including topologies that do not use the local host.
+        `whole` is a function that reads the topologies of all hosts.
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
@@ -66,7 +65,7 @@ class Hosts:
 
     @property
     def owners(self) -> Mapping[int, Owner]:
-        """Map each flow cookie, without its rule number, to the entity that owns the flow."""
+        """Map each flow cookie, without its rule number, to the topology object that produced it."""
         intent = self.names.intent.items()
         remote_owners = [
             owners_of(stored.topology, stored.places)
@@ -145,7 +144,7 @@ class Hosts:
         self.names = replace(self.names, intent={**self._read_all_topologies(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
-        """Load the bridges and the ports of a node's host, and return the updated `names`.
+        """Load the bridges and ports of a node's host, and return the updated name lookup tables.
 
         Raise UserError or Unreachable if the host cannot be queried.
         """
@@ -209,7 +208,7 @@ def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -
 
 
 def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return each node that a text such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN' can mean."""
+    """Return the nodes that match a name such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN'."""
     if vms := vm_endpoints(intent, text):
         return [(stored, split_end(end)[0]) for stored, end in vms]
     topology, _, name = text.rpartition("/")

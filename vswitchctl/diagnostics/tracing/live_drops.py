@@ -60,10 +60,13 @@ A full dump of this size occupies ovs-vswitchd for 0.4 s and produces 10 MB of t
 """
 
 MAX_TRACES = 50
-"""Each poll traces at most this many cached flows, the busiest first. The rest are only counted."""
+"""Each poll explains the drops of at most this many datapath flows, starting with the busiest.
+
+The remaining flows are only counted.
+"""
 
 _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
-"""This pattern extracts the output port of each packet copy from a flow of the `flood` table."""
+"""This pattern extracts the output ports from the actions of a flow that floods a packet."""
 
 _HIDDEN_FIELDS = frozenset({"nw_tos", "nw_ecn", "nw_frag", "ipv6_label"})
 
@@ -164,10 +167,13 @@ class LiveService:
     def _explain_drop(
         self, names: HostNames, judge: Judge, selection: LiveFilter, growth: DroppingFlow, sender: Sender
     ) -> DroppedPacket | None:
-        """Explain why a cached flow drops packets, or return None if the drop should not be reported.
+        """Explain why a datapath flow drops packets.
 
-        A drop is not reported if it cannot be traced, does not match the query, or is a flood with no other
-        port to go to. A drop is also omitted if the flows have changed and now forward the packet.
+        Return None in these cases:
+        - The flow cannot be traced.
+        - The packets do not match the query.
+        - The packets are flooded, but there is no port to receive them.
+        - The OpenFlow tables have changed and now forward the packets.
         """
         traced = self._trace_flow(growth)
         if (
@@ -228,10 +234,10 @@ def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
 
 
 def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: Sender) -> Walk:
-    """Build the path of a dropped packet from the trace of its cached flow.
+    """Build the path of a dropped packet from the trace of its datapath flow.
 
-    Open vSwitch labels the steps that resume after conntrack with the ingress bridge. This function relabels
-    them with the bridge of the interface that uses the conntrack zone.
+    After a conntrack recirculation, `ofproto/trace` names the ingress bridge, although the packet may be on a
+    later bridge. This function finds the correct bridge from the packet's conntrack zone.
     """
     zone = _parse_zone(traced.final) or growth.flow.zone
     steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
@@ -255,10 +261,10 @@ def _parse_zone(flow: str) -> int:
 
 @dataclass(frozen=True, slots=True)
 class DroppingFlow:
-    """A cached datapath flow that has dropped new packets.
+    """A datapath flow that has dropped packets since the previous poll.
 
-    `packets` is the number of drops in the last `seconds` seconds. `total` is the number of drops since the
-    first dump.
+    `packets` counts the new drops, and `seconds` is the length of the poll interval. `total` counts the drops
+    since the live trace started.
     """
 
     kind: str
@@ -270,10 +276,10 @@ class DroppingFlow:
 
 @dataclass
 class PreviousDump:
-    """The state of the datapath's flow cache at the previous dump.
+    """The counters from the previous dump of the datapath flows, which are used to detect new drops.
 
-    `counts` holds the packet counter and the total drops for each datapath and flow. `ports` is the result of
-    `parse_ports`.
+    - `counts[datapath][ufid]` holds the packet counter and the total drops of one flow.
+    - `ports` maps each datapath port to its bridge, device and OpenFlow port number.
     """
 
     ports: Ports
@@ -290,8 +296,8 @@ class PreviousDump:
         grown_flows = []
         for flow in flows:
             counter, total = (previous or {}).get(flow.ufid, (-1, 0))
-            # A flow's counter omits the packet that created the flow. If the counter has decreased, the
-            # datapath has deleted the flow and created it again.
+            # The counter of a datapath flow omits the packet that created the flow.
+            # If a counter has decreased, the datapath has deleted the flow and created it again.
             new_packets = flow.packets - counter if flow.packets >= counter else flow.packets + 1
             if previous is None:
                 new_packets = 0

@@ -53,18 +53,18 @@ class LiveFilter:
 
     @property
     def narrow(self) -> bool:
-        """Check whether Open vSwitch can filter out nearly all datapath flows.
+        """Check whether the query is specific enough to dump only a few datapath flows.
 
-        That is possible if the query selects the packets from one port and between two addresses.
+        The query must specify an ingress port, a source IP address and a destination IP address.
         """
         return self._can_filter_by_port and bool(self._address_matches())
 
     def text(self, kind: str, ports: Ports, *, large: bool) -> str:
-        """Return the filter for `dpctl/dump-flows filter=`, or '' if no flow can be filtered out.
+        """Return the `filter=` argument for `dpctl/dump-flows`, or '' to dump all flows.
 
-        Open vSwitch compares the filter with the first packet of each cached flow. The filter therefore
-        contains the port and the Ethernet type, which are the same for all packets of a flow. It contains
-        addresses only if the cache is large.
+        Open vSwitch tests the filter only against the first packet of each datapath flow. The filter
+        therefore uses the ingress port and the EtherType, which all packets of a flow share. IP addresses are
+        added only if the flow cache is large.
         """
         ethernet = self._exact_value(f.ETH_TYPE)
         words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
@@ -82,7 +82,7 @@ class LiveFilter:
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
     def _address_matches(self) -> list[str]:
-        """Return the matches for the source and destination addresses, or [] unless both are known."""
+        """Return filter terms for the source and destination IP addresses, if the query has both."""
         ipv4_addresses = self._exact_value(f.IPV4_SRC), self._exact_value(f.IPV4_DST)
         ipv6_addresses = self._exact_value(f.IPV6_SRC), self._exact_value(f.IPV6_DST)
         if None not in ipv4_addresses:
@@ -118,9 +118,9 @@ class LiveFilter:
 
 
 def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
-    """Find the sender that a live trace names as its source.
+    """Look up the source of a live trace by name.
 
-    Raise NotFound if the sender is on another host and is not an endpoint.
+    A VM or namespace interface may be on any host. Raise NotFound for a remote source of any other kind.
     """
     endpoint = None if port else endpoint_on_other_host(names, text)
     if endpoint is not None:
@@ -146,10 +146,10 @@ def _may_have_value(packet: Headers, name: str, value: str) -> bool:
 
 
 def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
-    """Check whether a dropped packet comes from the source.
+    """Check whether a dropped packet was sent by `source`.
 
-    The packet must have entered through the source's port. If it arrived over a link instead, it must have
-    one of the source's addresses.
+    A packet is normally recognised by its ingress port. If it arrived over a link between bridges or an
+    uplink, it is recognised by its source MAC or IP address.
     """
     has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
@@ -179,9 +179,9 @@ def _keeps_in_port(names: HostNames, source: Sender) -> bool:
 
 
 def _is_leaf(topology: Topology, link: Link) -> bool:
-    """Check whether the link leads to a Linux bridge that has no other link to a bridge.
+    """Check whether the link leads to a dead end: a Linux bridge with no further link to a bridge.
 
-    A packet that is sent to such a Linux bridge does not come back.
+    A packet that is sent over this link does not return to Open vSwitch.
     """
     linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
     if len(linux) != 1:

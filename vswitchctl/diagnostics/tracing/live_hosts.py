@@ -20,7 +20,7 @@ from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
 MAX_HOSTS: Final = 32
-"""One request watches at most this many other hosts. Each of them needs a thread and a connection."""
+"""A live trace watches at most this many remote hosts. Each host needs a thread and a connection."""
 
 IDLE_INTERVAL: Final = 1.0
 """The merged stream yields an empty batch after this many seconds without a dropped packet."""
@@ -36,7 +36,7 @@ def hosts_of_endpoints(intent: Intent, query: LiveQuery) -> list[str]:
 
 
 def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> list[str]:
-    """Return the hosts that may drop the packets of a query, beginning with the endpoints' hosts."""
+    """Return the hosts that a live trace must watch, with the source and destination hosts first."""
     named_topologies = [
         stored for text in (query.source, query.to) if text for stored, _ in named_nodes(intent, text)
     ]
@@ -47,7 +47,7 @@ def hosts_to_watch(intent: Intent, query: LiveQuery, known: Collection[str]) -> 
 
 
 def remote_batches(host: str, response: httpx.Response) -> Batches:
-    """Return the dropped packets in another host's response. Raise the error of a failed response."""
+    """Parse a remote host's HTTP stream of dropped packets. Raise an error if the request failed."""
     if response.is_error:
         with closing(response):
             response.read()

@@ -1,7 +1,7 @@
-"""Find the place on a traced path at which a fault causes the loss of the packet.
+"""Find where a fault, such as a failed uplink, stops a traced packet.
 
-`Walker` follows the flows and ignores faults, because a fault must never count as proof of isolation. This
-module compares the finished path with the places that the hosts report as blocked.
+The packet's path is first computed from the flows alone, so that an outage is never mistaken for network
+isolation. This module then compares the path with the faults that the hosts report.
 """
 
 from __future__ import annotations
@@ -48,9 +48,9 @@ def fault_view(fault: HealthView) -> FaultView:
 
 
 class Losses:
-    """A search for the faults on the path of one traced packet.
+    """Finds the faults on the path of one traced packet.
 
-    `size` is the length of the IP packet, or 0 for a short packet. `ip_version` is 0 for a non-IP frame.
+    `size` is the length of the IP packet, or 0 to ignore MTU faults. `ip_version` is 0 for a non-IP frame.
     """
 
     def __init__(self, hosts: Hosts, source: Sender, walk: Walk, size: int, ip_version: int = 0) -> None:
@@ -61,7 +61,10 @@ class Losses:
         self._size = size
 
     def before_end(self, end: str) -> Loss | None:
-        """Return the loss that stops the packet from reaching `end`, or None if any copy arrives."""
+        """Return where a fault stops the packet on its path to the endpoint `end`.
+
+        Return None if at least one copy of the packet arrives.
+        """
         if not self._hosts.faults.blocks_packets:
             return None
         losses = [next(self._up_to_exit(exit_), None) for exit_ in self._walk.exits.get(end, ())]
@@ -98,9 +101,10 @@ class Losses:
             yield Loss(fault, step, self._port_words(bridge, port, name))
 
     def _port_words(self, bridge: str, port: int, device: str) -> str:
-        """Describe a port by what is connected to it, because most device names are generated.
+        """Describe a port for the user, for example 'at the port that connects web1:eth0 to bridge br0'.
 
-        The device name of an uplink is not generated, so the description of an uplink uses that name.
+        Most device names are generated and mean little to the user. An uplink is described by its device
+        name, because that name is not generated.
         """
         names = self._hosts.names
         if (bridge, port) in names.tunnels:
@@ -128,7 +132,7 @@ class Losses:
             yield Loss(fault, exit_.step, f"while the packet travels to next hop {address}")
 
     def _next_hop(self, exit_: Exit) -> str:
-        """Return the next hop of the packet's route, or its destination if that is directly connected."""
+        """Return the packet's next hop address. Without a next hop, return its destination address."""
         for step in reversed(self._walk.way_to(exit_.step)):
             cause = self._owner(step) if self._walk.steps[step].table in (ROUTE.id, MTU.id) else None
             if cause is not None:

@@ -26,7 +26,7 @@ RFC 7042 section 2.1.1 reserves the address for documentation.
 """
 
 UNDECLARED_HOST_MAC = "00:00:5e:00:53:02"
-"""This MAC address stands for a host in the source's subnet that the topology does not declare."""
+"""A trace uses this placeholder MAC address for an undeclared host in the sender's subnet."""
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 
@@ -39,7 +39,7 @@ class Packet:
     """A packet to trace.
 
     `fields` maps header names to values. A protocol keyword such as 'tcp' has an empty value. `size` is the
-    length of the IP packet in bytes, or 0 for a short packet.
+    length of the IP packet in bytes. A size of 0 means that the packet fits every MTU.
     """
 
     fields: dict[str, str]
@@ -53,7 +53,7 @@ class Packet:
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
 
     def turned(self, source: Sender, to_mac: str) -> Packet:
-        """Return the reply to this packet, as `source` sends it to the MAC address `to_mac`."""
+        """Build the reply to this packet. `source` sends the reply to the MAC address `to_mac`."""
         swap = {"src": "dst", "dst": "src"}
         fields = {
             f"{name[:-3]}{swap[name[-3:]]}" if name[-4:] in ("_src", "_dst") else name: value
@@ -131,7 +131,7 @@ def group_mac(source: Sender, address: str) -> str:
 
 
 def exits_to_undeclared(source: Sender) -> frozenset[str]:
-    """Return the uplinks and Linux bridges behind which the source's network can have undeclared hosts."""
+    """Return the uplinks and Linux bridges that may lead to undeclared hosts in the sender's network."""
     nodes = source.topology.nodes.items()
     linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
     return frozenset({*uplinks_of(source.topology, source.network), *linux})
@@ -144,7 +144,7 @@ def next_mac(source: Sender, address: str, to: Sender | None) -> str:
 
 
 def _service_mac(source: Sender, address: str) -> str:
-    """Return the MAC address for an address of the network's DHCP and DNS service, or else ''."""
+    """Return the MAC address of the DHCP and DNS service if it has this IP address, or else ''."""
     topology, network = source.topology, source.network
     if address not in addresses_of_service(topology, network):
         return ""
@@ -199,14 +199,17 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
 
 
 def reply_destination_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
-    """Return the destination MAC address that the endpoint `to` uses for its reply to `address`."""
+    """Return the destination MAC address of the reply to a traced packet.
+
+    The endpoint `to` sends the reply to the IP address `address`.
+    """
     if source.is_end:
         return next_mac(to, address, source)
     if address and not any(
         ip_address(address) in ip_interface(own_address).network for own_address in to.own
     ):
         return next_mac(to, address, None)
-    # ARP would resolve the address to the source MAC address of the request.
+    # Send the reply to the source MAC address of the request, because ARP would return that address.
     return request.fields.get("dl_src", OUTSIDE_MAC)
 
 
@@ -256,9 +259,10 @@ def _build_frame_headers(
 
 
 def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
-    """Build the IP and transport headers for the protocol in `headers`, or else in `request`.
+    """Build the IP and transport headers of a traced packet.
 
-    `ends` maps 'src' and 'dst' to the IP addresses.
+    A protocol in `headers` overrides the protocol in `request`. `ends` maps 'src' and 'dst' to the IP
+    addresses.
     """
     kind = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
@@ -355,7 +359,7 @@ def _build_outside_headers(
 
 
 def with_vlan_network(source: Sender, headers: Headers) -> Sender:
-    """Return the sender with its network set from the packet's VLAN tag, if it is a trunk uplink."""
+    """Return the sender. For a trunk uplink, set its network from the packet's VLAN tag."""
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
     networks = [network for network, tag in trunk.items() if str(tag) == headers.get("dl_vlan")]
@@ -393,7 +397,8 @@ def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) ->
 def _entry_mac(source: Sender, to: Sender | None) -> str:
     """Return the destination MAC address for a packet that comes from outside the topology.
 
-    The address belongs to the gateway if the packet must be routed, and otherwise to the endpoint `to`.
+    A routed packet is addressed to the gateway. Any other packet is addressed directly to the destination
+    endpoint.
     """
     topology, network = source.topology, source.network
     if network in group_routers_by_outside_network(topology) and (to is None or to.network != network):
