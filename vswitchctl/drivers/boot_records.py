@@ -1,9 +1,10 @@
-"""The files that tell the next boot how the host uses the NICs of its uplinks.
+"""Record in files how the host uses its uplink NICs, for use at the next boot.
 
-`STATE_DIR/shared-nics/NIC` has one line with the owner, the MTU and the MAC address of a shared NIC. The
-script `vswitchctl/host-network` reads that file. The script creates `RUN_DIR/released-NIC` if it expects the
-host to configure the NIC itself, and not a host port. `STATE_DIR/used-nics/NIC` lists what the host has
-configured on a NIC, with one item in each line.
+- `STATE_DIR/shared-nics/NIC` describes a NIC that the host shares with Open vSwitch. Its only line has the
+  uplink, the MTU and the MAC address. The boot script `vswitchctl/host-network` reads this file.
+- `RUN_DIR/released-NIC` is created by the boot script. The file means that the host is expected to configure
+  the physical NIC instead of a port on the bridge.
+- `STATE_DIR/used-nics/NIC` lists what the host has configured on the NIC, one item per line.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class NicRecords:
 
 
 class BootRecords:
-    """The files that record for the next boot which uplink NICs this host shares or uses."""
+    """The files that record, for the next boot, which uplink NICs the host itself uses."""
 
     def __init__(self, state_dir: Path, run_dir: Path) -> None:
         self.shared = NicRecords(state_dir / "shared-nics")
@@ -57,9 +58,9 @@ class BootRecords:
         self._run_dir = run_dir
 
     def take_released(self) -> set[str]:
-        """Return the shared NICs that the boot script left for the host to configure.
+        """Return the NICs that the boot script handed back to the host's network configuration.
 
-        The method also deletes the marker files with which the script reported these NICs.
+        The script reports each NIC with a `released-NIC` file. This method deletes these files.
         """
         markers = list(self._run_dir.glob("released-*"))
         for marker in markers:

@@ -57,12 +57,16 @@ The call raises UserError if the command is rejected, and Unreachable if ovs-vsw
 """
 
 AppctlOf = Callable[..., str]
-"""An `AppctlOf` runs an ovs-appctl command on the host of the bridge in its first argument."""
+"""An `AppctlOf` runs an ovs-appctl command on the host that has a given bridge.
+
+The first argument is the name of the bridge. The remaining arguments are the command.
+"""
 
 Cross = Callable[[str], HostNames]
-"""A `Cross` function returns name lookup tables that include the host of a remote bridge.
+"""A `Cross` function lets a trace continue on a bridge of another host.
 
-The function raises UserError or Unreachable if that host cannot be queried.
+The function receives the name of the bridge. It returns lookup tables that include the bridges and ports of
+that host. It raises UserError or Unreachable if the host cannot be queried.
 """
 
 Command = tuple[str, ...]
@@ -83,7 +87,10 @@ ZoneStates = Mapping[int, tuple[str, int]]
 
 
 def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
-    """Map each conntrack zone on a packet's path to the state and the mark that the reply will get."""
+    """Predict how conntrack will classify the reply to a traced packet.
+
+    The result has the reply's ct_state and ct_mark for each conntrack zone that tracks the connection.
+    """
     return {
         lookup.zone: (
             ESTABLISHED if lookup.state == REPLY else REPLY,
@@ -95,7 +102,7 @@ def reply_states(walk: Walk) -> dict[int, tuple[str, int]]:
 
 
 class TraceCutOff(UserError):
-    """A trace reached its limit of commands before all branches of the path had ended."""
+    """A trace reached the maximum number of `ofproto/trace` runs, probably in a forwarding loop."""
 
     def __init__(
         self,
@@ -119,9 +126,9 @@ class _PendingTrace(NamedTuple):
 class Walker:
     """A tracer that follows one packet through all bridges on its path.
 
-    `remembered` maps conntrack zones to the state and the mark of the packet's connection. `cross` gives
-    access to other hosts. Without `cross`, the path ends at a tunnel. If the packet is a reply,
-    `translations` contains the NAT translations of the request.
+    - `remembered` has the ct_state and ct_mark to assume in each conntrack zone.
+    - `cross` lets the trace continue on other hosts. Without it, the trace ends at a tunnel.
+    - `translations` is used to trace a reply, and lists the NAT translations of the request.
     """
 
     def __init__(
@@ -167,7 +174,7 @@ class Walker:
         fields = {**self._packet.fields, "in_port": str(port)}
         self._pending.append(_PendingTrace(bridge, flow_text(fields), None, -1))
         traces = 0
-        # The number of known ports grows when the packet reaches another host.
+        # The limit is recomputed in each iteration, because each host on the path adds its ports.
         while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
             traces += 1
             todo = self._pending.popleft()
@@ -225,7 +232,10 @@ class Walker:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _to_unresolved_next_hop(self, traced: Traced) -> bool:
-        """Record that the packet leaves through the uplink, as it will once the next hop is resolved."""
+        """Record that a packet whose next hop has no known MAC address leaves through the uplink.
+
+        Real packets will take this path as soon as the switch has learned the MAC address.
+        """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final)
         port = self._walk.register(OUT_PORT, last)
@@ -237,7 +247,10 @@ class Walker:
         return True
 
     def _to_possible_holders(self, traced: Traced) -> bool:
-        """Continue the trace to each interface that may hold a virtual IP whose MAC address is unknown."""
+        """Continue the trace to each interface that is allowed to have the packet's virtual IP.
+
+        This is needed while the switch has not learned which interface currently has the address.
+        """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final, registers=True)
         address = unresolved_address(self._walk, last, fields)
@@ -304,7 +317,7 @@ class Walker:
         return True
 
     def _cross_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
-        """Continue the trace at the uplinks through which other hosts receive a frame from the LAN.
+        """Follow a frame across the physical LAN to the uplinks of the other hosts.
 
         Return False if the frame may go to devices outside the topology.
         """
@@ -345,8 +358,8 @@ class Walker:
 
     def _resume(self, fork: Fork, offset: int) -> None:
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
-            # A fragment passes table nat_fragments twice. The first pass has pkt_mark set and does not affect
-            # the verdict (see openflow_apps/nat/fragments.py).
+            # A fragment passes table nat_fragments twice (see openflow_apps/nat/fragments.py).
+            # A fragment with pkt_mark is on its first pass, which does not affect the trace result.
             return
         zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
         zone = int(zone_field[1], 0) if zone_field else 0
@@ -356,8 +369,8 @@ class Walker:
         fields = headers(fork.flow, registers=True) | {"in_port": port[1] if port else "0"}
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
-            # `ofproto/trace` simulates NAT, but never for a reply. The code therefore restores the
-            # untranslated headers and applies the translation itself.
+            # `ofproto/trace` simulates NAT, but never for a reply.
+            # The tracer restores the untranslated headers and applies NAT itself.
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:

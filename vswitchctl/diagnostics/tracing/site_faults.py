@@ -1,4 +1,4 @@
-"""Read the faults of the hosts that a trace or a verification passes through."""
+"""Read the health faults of hosts, so that traces and connectivity checks can report packet loss."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ class HostDown(Unreachable):
 
 
 class Block(NamedTuple):
-    """A place at which packets are blocked, and the fault that blocks them."""
+    """A fault together with the port, next hop or NAT router at which it causes packet loss."""
 
     fault: HealthView
     blockage: Blockage
 
 
 class HostFaults:
-    """The faults of one host, indexed by the place at which they cause packet loss."""
+    """The faults of one host, grouped by where they lose packets: at a port, a next hop or NAT."""
 
     def __init__(self, views: Sequence[HealthView] = ()) -> None:
         faults = [view for view in views if view.is_fault]
@@ -69,9 +69,9 @@ class HostFaults:
 
 
 class SiteFaults:
-    """The faults of the hosts in one trace or verification.
+    """A cache of each host's health faults, used for one packet trace or connectivity check.
 
-    Each host is queried once, when its faults are first needed. Several threads may use the object if each
+    Each host is queried once, when its faults are first needed. Several threads may use the cache if each
     thread queries a different host.
     """
 
@@ -93,7 +93,7 @@ class SiteFaults:
         return self._faults[host]
 
     def of_topology(self, topology: str) -> list[HealthView]:
-        """Return the faults of a topology on the hosts that were asked so far."""
+        """Return the cached faults of a topology, without querying any more hosts."""
         hosts = (self._faults[host] for host in sorted(self._faults))
         return [fault for host in hosts for fault in host.all if fault.topology == topology]
 

@@ -153,7 +153,7 @@ def _services() -> list[TracedService]:
 def _trace_service_reply(
     service: TracedService, hosts: Hosts, packet: Packet, source: Sender, to: str, forth: Way, walk: Walk
 ) -> TraceView:
-    """Return the result for a packet that the flows deliver to a service of its network."""
+    """Complete the trace of a packet that reaches a service such as DHCP, and trace any reply."""
     sentence = service.explain_refusal(source.network, packet.fields)
     served = not sentence
     if not served:
@@ -175,9 +175,9 @@ def _trace_service_reply(
 
 
 def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -> Way:
-    """Reword a trace result to say that the packet leaves the topology for an undeclared address.
+    """Rewrite the trace result for a destination address that the topology does not declare.
 
-    The new text does not claim that the destination exists.
+    The new text says where the packet leaves the topology. It does not claim that the destination exists.
     """
     exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
     sentence = (
@@ -188,7 +188,10 @@ def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -
 
 
 def _check_source_mtu(source: Sender, size: int) -> None:
-    """Raise UserError if the packet exceeds the MTU of its source, whose kernel would not send it."""
+    """Raise UserError if the packet exceeds the MTU of the sending interface.
+
+    The sender's kernel would never send a packet of that size.
+    """
     interface = source.topology.interface(source.end)
     if interface is not None:
         mtu = interface.mtu or network_mtus(source.topology)[interface.network]
@@ -217,7 +220,7 @@ def _trace_direction(
     answered: Walk | None = None,
     told: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
-    """Trace a packet in one direction, and return the API view and the raw path.
+    """Trace either a request or its reply, and return the result for the API and the raw steps.
 
     If the packet is a reply, `answered` is the path of the request.
     """
@@ -226,7 +229,7 @@ def _trace_direction(
     def cross(node: str) -> HostNames:
         try:
             return hosts.cross(source.stored, node)
-        except HostDown as error:  # A flooded packet may still arrive by another branch.
+        except HostDown as error:  # A flooded packet may still arrive by another path.
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
@@ -298,15 +301,18 @@ def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
 
 
 def _find_deciding_branch(walk: Walk, decided: int | None) -> list[int]:
-    """Return the steps to show for an undelivered packet: the whole branch that contains `decided`."""
+    """Return the trace steps to show for an undelivered packet.
+
+    A trace can have several branches. The result is the branch with step `decided`, which stopped the packet.
+    """
     paths = [walk.way_to(end) for end in walk.ends]
     return next((path for path in paths if decided in path), list(range(len(walk.steps))))
 
 
 def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConnection | None:
-    """Return the connection that the request describes, or None if it describes no connection.
+    """Parse the trace options --connection, --ct-state and --established.
 
-    Raise UserError if the options are invalid or conflict with each other.
+    Return None if none of them is set. Raise UserError if they are invalid or conflict with each other.
     """
     if bool(request.ct_state) + bool(request.established) > 1:
         raise UserError(
@@ -339,9 +345,10 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
 
 
 def _find_receiver(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
-    """Return the endpoint that received the packet, or None unless there is exactly one receiver.
+    """Return the only endpoint that received the packet, or None if there is not exactly one.
 
-    `otherwise` is the intended receiver. That endpoint is returned if the packet reached its Linux bridge.
+    A trace cannot see inside a Linux bridge. The intended receiver, `otherwise`, therefore counts as reached
+    if the packet arrived at its Linux bridge.
     """
     if len(walk.reached) != 1:
         return None
@@ -383,7 +390,7 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
 
 
 def _find_nat_target(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
-    """Return the interface to which a router translates an outside NAT address, or None."""
+    """Return the internal interface that receives the traffic for an external NAT address, or None."""
     protocol = protocol_word(headers) or request.protocol
     port = int(headers.get(f"{protocol}_dst") or request.port or 0)
     nat_target = find_nat_target(source.topology, address, protocol, port)
@@ -391,9 +398,10 @@ def _find_nat_target(source: Sender, address: str, request: TraceRequest, header
 
 
 def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
-    """Return the endpoints that may hold a virtual IP in another network of the source's router.
+    """Return the endpoints that are allowed to have the virtual IP in `text`.
 
-    An endpoint on a Linux bridge is represented by that bridge.
+    Only the networks that the source reaches through its router are searched. For an endpoint behind a Linux
+    bridge, the result has the name of the bridge.
     """
     address, topology = address_of(text), source.topology
     routers = router_of(topology)

@@ -25,11 +25,12 @@ TRANSLATED_FIELDS = frozenset(
 
 
 class Translation(NamedTuple):
-    """An address translation that was applied to a packet.
+    """A NAT translation that was applied to a traced packet.
 
-    `side` is 'src' or 'dst'. `before` and `after` each contain an address and a port. The port is '' if the
-    packet has none. `step` is the step whose flow requested the translation from conntrack. `is_new` is true
-    if the packet opens a connection.
+    - `side` is 'src' for source NAT and 'dst' for destination NAT.
+    - `before` and `after` are (address, port) pairs. The port is '' if the packet has none.
+    - `step` is the index of the trace step that requested the translation.
+    - `is_new` is true if the packet opens a connection.
     """
 
     zone: int

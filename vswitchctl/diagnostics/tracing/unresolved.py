@@ -16,13 +16,13 @@ def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
     """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
     words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
     packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
-    # For a virtual IP, the flows copy the packet's destination into the next-hop registers. The trace then
-    # shows no register value, so the destination is read from the headers.
+    # For a virtual IP, the flows copy the destination address into the next-hop registers.
+    # A trace does not show copied register values, so fall back to the packet's destination address.
     return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
 def is_unresolved_neighbour(walk: Walk, step: int) -> bool:
-    """Return whether a step finds no MAC address for a destination in the outer subnet of a NAT router."""
+    """Check whether a trace step is a failed MAC address lookup in a NAT router's external subnet."""
     return walk.steps[step].table == OUTER_LEARNED.id and walk.steps[step].priority is None
 
 

@@ -27,11 +27,13 @@ from vswitchctl.pipeline.trace_text import TraceStep
 
 
 class Destination(NamedTuple):
-    """The places at which a traced packet counts as delivered.
+    """The receivers that a traced packet must reach to count as delivered.
 
-    The packet must reach one of the names in `wanted`. If `anything` is true, any receiver counts. `end` is
-    true if the destination is an endpoint rather than a bare address. `apart` names the destination's network
-    if no router leads there. `floating` is set if the destination is a virtual IP.
+    - `wanted` names the acceptable receivers. Reaching one of them is enough.
+    - `end` is true if the destination is an endpoint of the topology, not just an IP address.
+    - `apart` names the destination's network if no router leads there.
+    - `anything` is true if every receiver is acceptable.
+    - `floating` is the destination address if that address is a virtual IP.
     """
 
     wanted: frozenset[str]
@@ -42,9 +44,9 @@ class Destination(NamedTuple):
 
 
 class Judge(FlowOrigins):
-    """An evaluator that derives the verdict on a packet from its traced path.
+    """An evaluator that decides from a trace whether the packet was delivered, and explains why.
 
-    Each feature explains the decisions of its own OpenFlow tables.
+    Features such as ACLs and NAT supply the explanations for their own OpenFlow tables.
     """
 
     def hop(self, step: TraceStep) -> Hop:
@@ -113,7 +115,10 @@ class Judge(FlowOrigins):
     def judge_with_faults(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination, losses: Losses
     ) -> Decision:
-        """Return the verdict of the flows, unless a fault causes the loss of the packet earlier."""
+        """Return the verdict on a traced packet, taking faults such as a failed link into account.
+
+        A fault overrides the decision of the flows if the packet meets the fault first.
+        """
         lost = {end: end_loss for end in walk.reached if (end_loss := losses.before_end(end))}
         arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
         decision = self.judge(arrived, packet, source, to, goal)
@@ -127,7 +132,10 @@ class Judge(FlowOrigins):
         return by_flows if loss is None else Decision("dropped", loss.sentence, loss.step, loss)
 
     def _allowed(self, walk: Walk, step: int, sentence: str) -> Decision:
-        """Return the verdict "delivered", naming the NAT translations and the last allowing rule."""
+        """Return the verdict "delivered", with a text that explains the delivery.
+
+        The text names the NAT translations and the last rule that allowed the packet.
+        """
         for translation in walk.translations:
             cause = self.owner(walk.steps[translation.step])
             sentence += f", {translation.text}" + (self.line(*cause) if cause else "")
@@ -151,7 +159,7 @@ class Judge(FlowOrigins):
         return drop.with_reason(self._drop_reason(walk, last, packet, source))
 
     def _drop_reason(self, walk: Walk, last: int, packet: Packet, source: Sender) -> str:
-        """Return the reason for a drop that no feature explains."""
+        """Return a general reason for a drop, used if no feature (such as ACLs) gives a specific reason."""
         step = walk.steps[last]
         cause = self.owner(step)
         if step.table == CLASSIFY.id:
@@ -176,7 +184,7 @@ class Judge(FlowOrigins):
 
 
 MAX_NAMED_ENDPOINTS = 6
-"""A verdict names at most this many of the endpoints that a flooded packet reaches."""
+"""The text of a trace result lists at most this many receivers of a flooded packet."""
 
 
 def is_foreign(step: TraceStep) -> bool:
@@ -200,7 +208,7 @@ def with_unresolved(sentence: str, walk: Walk) -> str:
 
 
 def describe_endpoint(end: str) -> str:
-    """Return the name of an endpoint, or a description if the endpoint is a network's service."""
+    """Return an endpoint's name for display. A DHCP and DNS service gets a description instead."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
 
@@ -212,9 +220,10 @@ def _format_endpoints(ends: Set[str]) -> str:
 
 
 def _rank_drop(step: TraceStep) -> int:
-    """Rank a drop, so that the verdict can report the most relevant of several drops.
+    """Return a sort key that decides which drop is reported if several packet copies are dropped.
 
-    A drop in a policy table ranks above a failed lookup. Otherwise, the later table ranks higher.
+    A drop by a policy, such as an ACL, ranks above a failed lookup. Otherwise, the later OpenFlow table ranks
+    higher.
     """
     is_policy = any(step.table in hooks.policy_tables for hooks in load_hooks(TraceHooks).values())
     return step.table + (1000 if is_policy else 0)

@@ -1,4 +1,4 @@
-"""Find the endpoints of a VM that a trace names as NETWORK/DOMAIN."""
+"""Resolve a trace's source or destination that names a VM by its network and libvirt domain."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from vswitchctl.topology.similar_names import suggest_name
 
 
 def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return the endpoints that 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN' stands for.
+    """Return the endpoints of the VM named by 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN'.
 
-    If the text can also mean TOPOLOGY/NODE, that meaning wins and the result is empty.
+    Return an empty list if the text is a valid 'TOPOLOGY/NODE' name, because node names have precedence.
     """
     first, _, rest = text.partition("/")
     if not rest or (first in intent and split_end(rest)[0] in intent[first].topology.nodes):
@@ -23,7 +23,10 @@ def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
 
 
 def unknown_vm(intent: Intent, text: str) -> NotFound | None:
-    """Return the "no such VM" error if the network in 'NETWORK/DOMAIN' exists, or else None."""
+    """Build the error for a 'NETWORK/DOMAIN' name that matches no VM.
+
+    Return None if the network itself does not exist.
+    """
     *topology, network, domain_name = text.split("/") if "/" in text else ("", "")
     if not topology and network in intent:
         return None

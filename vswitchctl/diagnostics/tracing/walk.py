@@ -13,7 +13,7 @@ from vswitchctl.pipeline.trace_text import Output, TraceStep
 
 
 class ConntrackLookup(NamedTuple):
-    """The zone, the state and the mark of one conntrack lookup.
+    """The zone, the ct_state and the ct_mark of one conntrack lookup.
 
     `known` is true if the result comes from an existing conntrack entry.
     """
@@ -25,9 +25,9 @@ class ConntrackLookup(NamedTuple):
 
 
 class Exit(NamedTuple):
-    """A copy of the packet that leaves a bridge.
+    """A record of a traced packet leaving a bridge through a port.
 
-    `tag` is the tag of the packet's network, and `destination` is its destination IP address.
+    `tag` is the numeric ID of the packet's network. `destination` is the packet's destination IP address.
     """
 
     bridge: str
@@ -38,7 +38,7 @@ class Exit(NamedTuple):
 
 
 class Crossing(NamedTuple):
-    """A passage over a veth pair, a tunnel or a physical LAN, to a port of another bridge."""
+    """A packet's hop from one bridge to the next, over a veth pair, a tunnel or a physical LAN."""
 
     exit: Exit
     bridge: str
@@ -47,24 +47,29 @@ class Crossing(NamedTuple):
 
 @dataclass
 class Walk:
-    """The path of a packet. A step is identified by its index in `steps`.
+    """The path of a traced packet. The path branches wherever the packet is copied.
 
-    `before` has the previous step of each step, or -1 for the start of the path. `ends` has the last step of
-    each branch that does not continue.
+    A step is one OpenFlow table lookup, and is identified by its index in `steps`.
 
-    `reached` maps the far end of each link that the packet reached to the step that sent the packet there.
-    For each of these ends, `arrived` has the packet's headers, and `exits` has all copies that were sent to
-    it. `crossings` is indexed by the first step on the other bridge.
+    - `before` has the predecessor of each step, or -1 for the first step.
+    - `ends` has the last step of each branch that stops inside a bridge.
+    - `outputs` has the port, VLAN tag and VNI of each step that sends the packet out.
+    - `crossings` has the hops between bridges, keyed by the first step after the hop.
+    - `mirror_ports` has the mirror output ports that dropped the packet, keyed by step.
+    - `unresolved` lists the IP addresses whose MAC address the switch has not learned yet.
+    - `is_cut_off` is true if some branches were not traced, so receivers may be missing.
 
-    `commits` has the conntrack zones that store the connection. `zone` is the conntrack zone that the packet
-    had passed earlier. `translations` lists the NAT translations in order.
+    Three fields are keyed by the name of a receiver:
 
-    `unresolved` describes each address whose MAC address the switch has not learned yet. `mirror_ports` names
-    the output port of a mirror for each step at which such a port drops the packet.
+    - `reached` has the step that sent the packet to the receiver.
+    - `arrived` has the headers with which the packet arrived.
+    - `exits` has all packet copies that were sent to the receiver.
 
-    `outputs` has the port, the VLAN tag and the VNI for each step that sends the packet out of a bridge.
+    Three fields describe connection tracking:
 
-    `is_cut_off` is true if some branches were not traced. The packet may then reach more ends than `reached`.
+    - `commits` has the conntrack zones that store the connection.
+    - `zone` is the conntrack zone that the packet had passed earlier.
+    - `translations` lists the NAT translations in order.
     """
 
     steps: list[TraceStep] = field(default_factory=list)

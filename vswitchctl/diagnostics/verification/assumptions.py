@@ -1,4 +1,4 @@
-"""List what a verification cannot prove about a topology, and therefore assumes."""
+"""List the assumptions in a `verify` report, such as that root on each host is trusted."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, 
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 
 MAX_NAMES: Final = 5
-"""The text of an assumption lists at most this many names. Its field `entities` lists all names."""
+"""An assumption in a `verify` report names at most this many objects in its message.
+
+The complete list is in the assumption's `entities` field.
+"""
 
 TRUSTED_HOSTS_TEXT: Final = (
     "The root user of each host is trusted. The verification also assumes that Open vSwitch forwards real "
@@ -24,14 +27,14 @@ EXTERNAL_BRIDGE: Final = (
 
 
 def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
-    """Yield the entity path and a warning for each Linux bridge that belongs to another program."""
+    """Yield ('nodes/NAME', warning) for each Linux bridge that another program manages."""
     for name, node in topology.nodes.items():
         if type(node) is LinuxBridge and node.external:
             yield f"nodes/{name}", EXTERNAL_BRIDGE.format(name, node.network)
 
 
 def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
-    """Yield the assumptions that follow from the topology and from the hosts' security checks."""
+    """Yield what `verify` must assume about a topology and its hosts because it cannot test it."""
     yield AssumptionView(kind="trusted-hosts", text=TRUSTED_HOSTS_TEXT)
     for entity, text in external_bridges(topology):
         yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)

@@ -1,4 +1,4 @@
-"""Run many traces concurrently, with one batch of commands to the switches in each round."""
+"""Run many packet traces concurrently, and send their commands to the switches in batches."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def trace_in_batches(
     many: Callable[[Sequence[Command]], list[str | UserError]],
     refused: Callable[[UserError], None],
 ) -> Iterator[R | None]:
-    """Run the generators concurrently, and send one batch of commands in each round.
+    """Run packet traces concurrently, and send their ovs-vswitchd commands in batches.
 
-    Yield the result of each generator, or None for a generator that raised UserError.
+    Yield the result of each trace, or None for a trace that raised UserError.
     """
     waiting = iter(following)
     active: list[tuple[TraceGenerator[R], Command]] = []

@@ -24,9 +24,9 @@ class BlockedPairs:
         self._pairs.setdefault(cause, set()).add((source, destination))
 
     def views(self) -> tuple[BlockedView, ...]:
-        """Return one view of the blocked endpoint pairs for each root cause.
+        """Return the blocked endpoint pairs for the API, grouped by root cause.
 
-        If a fault is the consequence of another fault, its pairs are listed under that other fault.
+        If fault A causes fault B, the pairs that B blocks are listed under A.
         """
         groups: dict[str, set[tuple[str, str]]] = {}
         for cause, root in root_causes({cause: [fault] for cause, fault in self._faults.items()}).items():
@@ -37,7 +37,10 @@ class BlockedPairs:
         )
 
     def other_faults(self, faults: Sequence[HealthView]) -> tuple[FaultView, ...]:
-        """Return the faults that cause packet loss but block no recorded pair, one for each cause."""
+        """Return the faults that cause packet loss but affect none of the tested endpoint pairs.
+
+        Faults with the same cause are reported once.
+        """
         fault_by_cause: dict[str, HealthView] = {}
         for fault in without_consequences(faults):
             if fault.blocks and fault.cause not in self._faults:

@@ -71,19 +71,20 @@ class RoutingTable:
     ways: tuple[RouterRoute, ...]
     gateways: frozenset[Address]
     entered: frozenset[tuple[str, int]]
-    """`entered` contains each pair of a network and an IP version for which the router has a gateway."""
+    """`entered` lists the (network, IP version) pairs in which the router has a gateway address."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlacedEndpoint:
     """An endpoint with its position in the network, its addresses and its routes.
 
-    `addresses` has the first address of each IP version. A virtual IP is used only if the endpoint has no
-    other address. `all` has every address, and `routes` has the routes that the endpoint uses.
+    A segment is a group of a network's switches that are linked to each other.
 
-    `switch` is the switch of the endpoint, and `part` is the number of the network's connected component that
-    contains the switch. For an endpoint without a link, the two values are '' and -1. `entries` lists the
-    networks and components into which the gateway can route the endpoint's packets.
+    - `switch` is the switch to which the endpoint is linked, or '' without a link.
+    - `part` is the index of the endpoint's segment, or -1 without a link.
+    - `entries` lists the (network, segment) pairs that the endpoint reaches through its gateway.
+    - `addresses` has the first address of each IP version. A virtual IP is the last choice.
+    - `all` has every IP address of the endpoint.
     """
 
     end: str
@@ -110,7 +111,7 @@ class NetworkComponents:
         self._components: dict[str, dict[str, int]] = {}
 
     def of(self, network: str) -> dict[str, int]:
-        """Map each switch of a network to the number of its connected component."""
+        """Number the groups of linked switches in a network, and return each switch's group number."""
         import networkx as nx
 
         if network not in self._components:
@@ -124,7 +125,10 @@ class NetworkComponents:
 
 
 def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
-    """Return every endpoint that does not bypass the switch, in the order of the topology file."""
+    """Return the switch, addresses and routes of each endpoint, in the order of the topology file.
+
+    Interfaces that are configured to bypass the switch are omitted.
+    """
     links = wires(topology)
     parts = NetworkComponents(topology, links)
     routers, tables = router_of(topology), routing_tables(topology)
@@ -141,7 +145,7 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
             continue
         name, network = split_end(end)[0], interface.network
         node = topology.nodes[name]
-        # `Topology.endpoints` lists only the interfaces of endpoint nodes.
+        # This assertion always holds, because `Topology.endpoints` skips all other node types.
         assert isinstance(node, EndpointNode)  # noqa: S101
         switch = links.attached.get(network, {}).get(end, "")
         router = tables.get(routers.get(network, ""))
@@ -263,7 +267,10 @@ def _find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tup
 def _find_routable_components(
     parts: NetworkComponents, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
 ) -> frozenset[tuple[str, int]]:
-    """Return the networks and connected components into which the given bridges can route packets."""
+    """Return the (network, segment index) pairs into which the given bridges can route packets.
+
+    A segment is a group of a network's switches that are linked to each other.
+    """
     networks = topology.routers[router.name].networks
     return frozenset(
         (routed_network, parts.of(routed_network)[bridge])

@@ -41,7 +41,10 @@ Port security uses these ports to drop the packets of rogue DHCP servers.
 
 
 class Why(StrEnum):
-    """The reason for a verdict. REACHES means that a rule allows the packet or nothing blocks it."""
+    """The reason why a packet is expected to be delivered or dropped.
+
+    REACHES means that a rule allows the packet or that nothing blocks it.
+    """
 
     REACHES = "reaches"
     RULE = "rule"
@@ -59,9 +62,10 @@ class Why(StrEnum):
 class Verdict(NamedTuple):
     """The expected result for one kind of traffic between two endpoints.
 
-    `entity` is the deciding ACL ('acls/web') or the router that has no route. `rule` is the rule number,
-    counted from 1, or 0 if no rule decides. `back` is true if the reply is dropped. `at_source` is true if
-    the decision is made at the source endpoint.
+    - `entity` names the deciding ACL ('acls/web'), or the router that lacks a route.
+    - `rule` is the number of the deciding ACL rule, counted from 1, or 0 if no rule decides.
+    - `back` is true if the reply is dropped rather than the request.
+    - `at_source` is true if the decision is made at the source endpoint.
     """
 
     reaches: bool
@@ -74,7 +78,10 @@ class Verdict(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EndpointClass:
-    """A group of endpoints that have the same policy, in the order of the topology file."""
+    """A group of endpoints that routing and ACLs treat identically.
+
+    The endpoints are listed in the order of the topology file.
+    """
 
     members: tuple[PlacedEndpoint, ...]
 
@@ -84,9 +91,9 @@ class EndpointClass:
 
 
 class ExpectedMatrix:
-    """The reachability between all endpoints that follows from a topology.
+    """A matrix that says which endpoints should reach each other according to the topology.
 
-    Verdicts are computed on demand, and are cached for each pair of endpoint classes.
+    Results are computed on demand and cached. Endpoints with identical routing and ACLs share their results.
     """
 
     def __init__(self, topology: Topology, traffic: Iterable[Traffic] | None = None) -> None:
@@ -123,7 +130,7 @@ class ExpectedMatrix:
 
     @cached_property
     def class_of(self) -> Mapping[str, int]:
-        """Map each endpoint to the index of its group in `classes`."""
+        """Map each endpoint to the index of its group of identically treated endpoints."""
         return {
             endpoint.end: number for number, group in enumerate(self.classes) for endpoint in group.members
         }
@@ -160,19 +167,20 @@ class ExpectedMatrix:
         )  # fmt: skip
 
     def _nat_identity(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
-        """Return the outer NAT network of an endpoint, and the ACL peers that match its NAT address.
+        """Return the external network of an endpoint behind NAT, and how ACLs see its NAT address.
 
-        The peers are encoded as a bit mask. The mask is 0 if the endpoint has no NAT address.
+        The second value is a bit mask of the ACL peer entries that match the NAT address. The mask is 0 if
+        the endpoint has no NAT address.
         """
         network, address = self._outside.get(endpoint.end, ("", 0))
         return network, self._rulings.bits(4, address) if address else 0
 
     def leaves(self, source: str, to: str) -> bool:
-        """Check whether the destination is in the outer network that the source reaches through NAT."""
+        """Check whether the destination is in the external network of the source's NAT router."""
         return self._outside.get(source, ("", 0))[0] == self.endpoints[to].network
 
     def verdicts(self, source: str, to: str) -> tuple[Verdict, ...]:
-        """Return the verdicts for a pair of endpoints, one for each entry of `self.traffic`.
+        """Return whether and why `source` should reach `to`, for each kind of traffic.
 
         Raise KeyError for an unknown endpoint.
         """
@@ -182,14 +190,17 @@ class ExpectedMatrix:
         return self._verdicts[a, b]
 
     def of_classes(self, source: int, to: int) -> tuple[Verdict, ...] | None:
-        """Return the verdicts between two endpoint classes, or None if all members are on one node."""
+        """Return the expected reachability between two endpoint groups, for each kind of traffic.
+
+        Return None if all endpoints of both groups belong to the same node, such as one VM.
+        """
         pair = next(self.pairs_of(source, to), None)
         return None if pair is None else self.verdicts(*pair)
 
     def pairs_of(self, source: int, to: int) -> Iterator[tuple[str, str]]:
-        """Yield the ordered pairs of endpoints from two endpoint classes.
+        """Yield each (source, destination) pair of endpoints between two endpoint groups.
 
-        Pairs within one node are skipped, because their traffic never reaches a switch.
+        Two interfaces of the same node are skipped, because their traffic never reaches a switch.
         """
         for a in self.classes[source].members:
             for b in self.classes[to].members:
@@ -197,7 +208,7 @@ class ExpectedMatrix:
                     yield a.end, b.end
 
     def count(self, source: int, to: int) -> int:
-        """Count the ordered endpoint pairs between two classes, except for pairs within one node."""
+        """Count the endpoint pairs between two endpoint groups, omitting pairs on the same node."""
         nodes: dict[str, int] = {}
         for endpoint in self.classes[source].members:
             nodes[endpoint.node] = nodes.get(endpoint.node, 0) + 1
@@ -364,7 +375,7 @@ def _check_rogue_dhcp(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) ->
 
 
 def deciding_entity(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint) -> str:
-    """Return the topology entity that caused a verdict, such as 'acls/web' or 'networks/red-web'."""
+    """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
     if verdict.entity:
         return verdict.entity
     end = source if verdict.at_source else to
@@ -402,9 +413,9 @@ def explain_verdict(verdict: Verdict, source: PlacedEndpoint, to: PlacedEndpoint
 
 
 def select_endpoints(implied: ExpectedMatrix, text: str | None) -> list[str]:
-    """Return the endpoints of a name: an endpoint, a node, a network, a tenant or `NETWORK/DOMAIN`.
+    """Return the endpoints that match a name, or raise NotFound if there are none.
 
-    The function raises NotFound if the name stands for no endpoint.
+    The name can refer to an endpoint, a node, a network, a tenant or a VM (`NETWORK/DOMAIN`).
     """
     ends = implied.endpoints
     if text is None:

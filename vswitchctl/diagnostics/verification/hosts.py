@@ -1,4 +1,4 @@
-"""Run the traces of a verification in batches, on the local switch and through other hosts' daemons."""
+"""Send batches of trace commands to the local switch and to the daemons of remote hosts."""
 
 from __future__ import annotations
 
@@ -44,11 +44,10 @@ class HostUnavailable(UserError):
 
 
 class Switches:
-    """The switches that one verification queries. The object is not thread-safe.
+    """A client that runs trace commands on the switches of a topology. It is not thread-safe.
 
-    `names` covers the bridges of all available hosts of the topology. The hosts are queried in parallel, so a
-    batch takes only as long as the slowest host. A host that has failed once is not queried again, because
-    every packet would otherwise wait for that host.
+    The hosts are queried in parallel, so a batch takes only as long as the slowest host. A host that has
+    failed once is not queried again, because every packet would otherwise wait for that host.
     """
 
     def __init__(self, hosts: Hosts, stored: Stored, commands: Unixctl) -> None:
@@ -83,7 +82,10 @@ class Switches:
             self._mark_unavailable(host, error)
 
     def cross(self, node: str) -> HostNames:
-        """Return the name lookup tables. Raise HostUnavailable if the node's host cannot be queried."""
+        """Return the bridge and port lookup tables that a trace needs to continue at `node`.
+
+        Raise HostUnavailable if the node's host cannot be queried.
+        """
         silent = self._unavailable.get(self._host_by_node.get(node, ""))
         if silent is not None:
             raise silent

@@ -19,10 +19,10 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_cl
 
 
 class Reason(NamedTuple):
-    """The reason why pairs of endpoints gain or lose connectivity.
+    """The reason why a topology change gives endpoint pairs connectivity or removes it.
 
-    `traffic` contains indexes into `Impact.traffic`. `stays` is true if both endpoints exist before and after
-    the change.
+    `traffic` identifies the affected kinds of traffic by their indexes in `Impact.traffic`. `stays` is true
+    if both endpoints exist before and after the change.
     """
 
     gained: bool
@@ -34,9 +34,9 @@ class Reason(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A line of the impact report, for the endpoint pairs whose connectivity changes for one reason.
+    """A report line that groups the endpoint pairs whose connectivity changes for the same reason.
 
-    `pairs` is the number of pairs. `source` and `to` name the first pair.
+    `pairs` is the number of pairs. `source` and `to` name the first pair as an example.
     """
 
     reason: Reason
@@ -46,9 +46,10 @@ class Line(NamedTuple):
 
 
 class JointClass(NamedTuple):
-    """The policy classes of an endpoint before and after a change.
+    """The index of an endpoint's policy group before and after a topology change.
 
-    A value is None if the endpoint does not exist in that version of the topology.
+    A policy group contains endpoints that routing and ACLs treat identically. An index is None if the
+    endpoint does not exist in that version of the topology.
     """
 
     old: int | None
@@ -57,10 +58,10 @@ class JointClass(NamedTuple):
 
 @dataclass(frozen=True)
 class Impact:
-    """The differences in reachability between two topologies.
+    """The differences in reachability between the old and the new version of a topology.
 
-    `traffic` lists the kinds of traffic that the rules of the topologies distinguish. `lines` lists losses
-    before gains, and within each group the lines with the most endpoint pairs come first.
+    `traffic` lists the kinds of traffic that were compared. `lines` lists lost connectivity first and gained
+    connectivity second, each sorted by descending number of endpoint pairs.
     """
 
     traffic: tuple[Traffic, ...]
@@ -88,7 +89,10 @@ class Impact:
 
 
 def impact(old: Topology, new: Topology) -> Impact:
-    """Compare the reachability in two topologies. An empty topology stands for a missing topology."""
+    """Compare which endpoints reach each other in the old and the new version of a topology.
+
+    Pass an empty topology for a version that does not exist.
+    """
     traffic = list_traffic_classes(old, new)
     old_matrix, new_matrix = ExpectedMatrix(old, traffic), ExpectedMatrix(new, traffic)
     joint = joint_classes(old_matrix, new_matrix)
@@ -109,7 +113,7 @@ def impact(old: Topology, new: Topology) -> Impact:
 
 
 def joint_classes(old: ExpectedMatrix, new: ExpectedMatrix) -> dict[JointClass, list[PlacedEndpoint]]:
-    """Group the endpoints that are treated alike both before and after the change."""
+    """Group the endpoints that routing and ACLs treat alike in both versions of a topology."""
     classes: dict[JointClass, list[PlacedEndpoint]] = {}
     for end in dict.fromkeys((*old.endpoints, *new.endpoints)):
         key = JointClass(old.class_of.get(end), new.class_of.get(end))
@@ -176,15 +180,15 @@ PORT_CHANGE_KINDS = ("port", "veth", "tap")
 
 
 def with_impact(intent: Intent, new: Stored, view: PlanView, desired: DesiredState) -> PlanView:
-    """Return a copy of a host's plan with the `impact` field filled in."""
+    """Return a copy of a host's change plan, with a report of the plan's effects on connectivity."""
     old = intent.get(new.topology.name)
     return view.model_copy(update={"impact": impact_view(old, new, view, desired)})
 
 
 def impact_view(old: Stored | None, new: Stored, view: PlanView, desired: DesiredState) -> ImpactView:
-    """Build the impact report for a plan.
+    """Report how a planned topology change would affect reachability and flow counts.
 
-    `view` is the plan without the report, and `desired` is the state that the plan would create.
+    `view` lists the planned changes. `desired` is the host's state after these changes.
     """
     old_topology = old.topology if old is not None else Topology(name=new.topology.name)
     changes = impact(old_topology, new.topology)

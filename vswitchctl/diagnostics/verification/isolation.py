@@ -22,9 +22,9 @@ TenantPair = tuple[str, str]
 
 @dataclass
 class Isolation:
-    """A collector of evidence for tenant isolation.
+    """A checker that inspects packet traces for leaks between tenants.
 
-    Every traced packet counts as evidence, even if it was traced for another check.
+    It inspects all packets that `verify` traces, whatever the purpose of the trace.
     """
 
     stored: Stored
@@ -37,9 +37,9 @@ class Isolation:
     _asked: list[TenantPair] = field(default_factory=list)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
-        """Choose the pairs of tenants to report, from the tenants of the sources and the targets.
+        """Choose the tenant pairs whose isolation is reported, based on the endpoints under test.
 
-        If all endpoints are selected, all pairs of tenants are reported.
+        If all endpoints are tested, all pairs of tenants are reported.
         """
         is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
         tenants = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
@@ -108,7 +108,8 @@ class Isolation:
     def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
         """Return the isolation result for each pair of tenants.
 
-        `exposed` counts the gaps through which packets can bypass the flows, such as missing host filters.
+        `exposed` is the number of ways to bypass the flows, such as a missing packet filter on a host.
+        Isolation counts as proven only if this number is 0.
         """
         return tuple(self._view(*pair, exposed) for pair in self._asked)
 

@@ -1,4 +1,4 @@
-"""List the NAT paths between endpoints and outer networks, and find the paths that an apply changes."""
+"""List each endpoint's inbound and outbound NAT access, and how a topology change affects it."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ Views = tuple[OutsideView, ...]
 
 
 class NatPath(NamedTuple):
-    """An inbound or outbound NAT path of an endpoint.
+    """An inbound or outbound path through NAT between an endpoint and an external network.
 
-    `addresses` is the range of the endpoint's outside addresses. `peer` is the next hop in the outer network.
-    `traffic` is a kind of traffic that the endpoint's ACLs allow. `service` is a text such as 'tcp 8080' for
-    a port forward, and is otherwise empty.
+    - `addresses` is the range of the endpoint's external addresses.
+    - `peer` is the router's next hop in the external network.
+    - `traffic` describes a test packet that the endpoint's ACLs allow.
+    - `service` describes a port forward, such as 'tcp 8080', and is otherwise empty.
     """
 
     incoming: bool
@@ -63,7 +64,7 @@ def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
 
 
 class _RouterNatPaths:
-    """The NAT paths of one router. `via` is the router's next hop in the outer network."""
+    """The inbound and outbound NAT paths of one router, whose external next hop is `via`."""
 
     def __init__(self, topology: Topology, rulings: Rulings, name: str, via: str) -> None:
         self._topology, self._rulings, self._name, self._via = topology, rulings, name, via
@@ -106,7 +107,7 @@ class _RouterNatPaths:
 
 
 def _translated_endpoints(topology: Topology, router: Router) -> Iterator[tuple[str, Range, int]]:
-    """Yield each endpoint that a router translates, with its outside addresses and its NAT rule number."""
+    """Yield (endpoint, external addresses, NAT rule number) for each endpoint behind a NAT router."""
     floating = {}
     for number, address in enumerate(router.floating, 1):
         nat_target = floating_target(topology, router, address)
@@ -124,7 +125,7 @@ def _translated_endpoints(topology: Topology, router: Router) -> Iterator[tuple[
 
 
 def map_nat_addresses(topology: Topology) -> dict[str, tuple[str, int]]:
-    """Map each endpoint behind NAT to its outer network and its address in that network."""
+    """Map each endpoint behind NAT to its external network and its translated address."""
     return {
         end: (router.outside, addresses.paired_address(inner_address(topology, end) or 0))
         for router in topology.routers.values()
@@ -150,7 +151,7 @@ def outside_view(stored: Stored, way: NatPath) -> OutsideView:
 
 
 def outside_changes(old: Stored | None, new: Stored) -> tuple[Views, Views]:
-    """Return the NAT paths that an apply adds, and the NAT paths that it removes."""
+    """Return the NAT paths that a topology change adds, and the NAT paths that it removes."""
     before, after = {} if old is None else _views(old), _views(new)
     gained = tuple(view for key, view in after.items() if key not in before)
     return gained, tuple(view for key, view in before.items() if key not in after)

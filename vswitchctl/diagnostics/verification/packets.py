@@ -34,14 +34,15 @@ FIRST_DYNAMIC_PORT = 49152
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
-"""A verdict with one of these reasons means that no packet may pass, even a crafted packet."""
+"""These reasons mean that two endpoints are isolated, so crafted packets must be blocked too."""
 
 
 @dataclass(frozen=True)
 class SentPacket(Packet):
     """A test packet of any protocol.
 
-    `other` is the number of an IP protocol without ports. Conntrack tracks such a protocol by addresses only.
+    The field `other` holds the IP protocol number if the protocol is not TCP, UDP, SCTP or ICMP. Conntrack
+    then identifies the connection without ports.
     """
 
     other: str = ""
@@ -79,7 +80,7 @@ def first_packet(traffic: Traffic, source: Sender, to: Sender, mac: str) -> Sent
 
 
 def outgoing_packet(way: NatPath, source: Sender) -> SentPacket:
-    """Build a packet that an endpoint sends through its gateway to the router's outside next hop."""
+    """Build a test packet for outbound NAT, from an endpoint to the router's external next hop."""
     gateway = source.topology.gateway_mac(source.network)
     packet = first_packet(way.traffic, source, source, gateway)
     return replace(packet, fields={**packet.fields, "nw_dst": way.peer})
@@ -101,9 +102,9 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
 
 
 def _client_port(way: NatPath, topology: Topology) -> int:
-    """Return a source port that makes a port forward choose this endpoint among its targets.
+    """Return a source port with which a load-balanced port forward reaches the tested endpoint.
 
-    The flows choose the target by the client's source port (see openflow_apps/nat/conntrack_actions.py).
+    The flows choose the backend by the client's source port (see openflow_apps/nat/conntrack_actions.py).
     """
     if not way.service:
         return SOURCE_PORT

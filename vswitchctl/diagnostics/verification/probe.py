@@ -25,8 +25,7 @@ from vswitchctl.time_scale import scaled
 SILENCE_TIMEOUT = 1.0
 """The probe waits this many seconds to confirm that a forbidden packet does not arrive.
 
-Within one host, a packet takes less than a millisecond. The wait is therefore long enough even on a much
-slower host, and is not scaled like other timeouts.
+Within one host, a packet takes less than a millisecond, so slow hosts need no longer wait.
 """
 ARRIVAL_TIMEOUT = scaled(6.0)
 """The probe waits at most this many seconds for the expected packets.
@@ -70,10 +69,11 @@ def observe(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = ARRIVAL_TIMEOUT,
 ) -> Observations:
-    """Return the frames that the endpoints receive from each other. The topology must be applied.
+    """Send Ethernet frames between all endpoints of an applied topology, and report which arrive.
 
-    `complete` checks whether all expected frames have arrived. The call takes `quiet` seconds if they have
-    arrived, and `timeout` seconds otherwise. The namespaces in `absent` are left out.
+    - `complete` checks whether all expected frames have arrived.
+    - `quiet` and `timeout` are the minimum and the maximum duration in seconds.
+    - `absent` names the network namespaces to skip.
 
     Raises UserError if an endpoint's namespace or device is missing, or if the caller is not root.
     """
@@ -100,8 +100,8 @@ def _open_sockets(topology: Topology, absent: Collection[str], stack: ExitStack)
 
 def _open_socket(end: str, device: str, stack: ExitStack) -> socket.socket:
     """Open a raw socket on an endpoint's device. Raise UserError if the device does not exist."""
-    # A socket with protocol 0 receives nothing. bind() then sets the device and the EtherType together, so
-    # the socket never receives frames from another device.
+    # A packet socket with protocol 0 receives nothing until it is bound.
+    # bind() sets the device and the EtherType together, so no frame from another device is received.
     sock = stack.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0))
     try:
         sock.bind((device, ETHERTYPE))
@@ -123,8 +123,7 @@ class _Exchange:
 
     def __init__(self, topology: Topology, absent: Collection[str], stack: ExitStack) -> None:
         with ThreadPoolExecutor(1) as thread:
-            # Entering a network namespace affects only the calling thread, so a temporary thread opens the
-            # sockets.
+            # Open the sockets in a temporary thread, so that the caller stays in its network namespace.
             self._sockets = thread.submit(_open_sockets, topology, absent, stack).result()
         self._macs: dict[str, bytes] = {end: sock.getsockname()[4] for end, sock in self._sockets.items()}
         self._nonce = secrets.token_bytes(12)

@@ -75,8 +75,8 @@ class ProbeRequest(NamedTuple):
 class ProbeReplies:
     """The results of a probe run.
 
-    `answered` maps each request to the endpoints that replied. `unasked` maps each request that could not be
-    sent to the reason.
+    `answered` lists the endpoints that replied to each request. `unasked` has an error message for each
+    request that could not be sent.
     """
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
@@ -112,10 +112,10 @@ def probe_traffic(
 ) -> ProbeReplies:
     """Send all probe requests concurrently, and return the replies.
 
-    The call takes `quiet` seconds if all replies in `wanted` arrive, and up to `timeout` seconds otherwise.
-
-    The namespaces in `absent` are on other hosts. A target in such a namespace counts as having replied if an
-    echo reply arrives from its address.
+    - `wanted` lists the replies to wait for.
+    - `quiet` and `timeout` are the minimum and the maximum duration in seconds.
+    - `absent` names the namespaces on remote hosts. A remote target counts as reached if an echo reply
+      arrives from its address.
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
@@ -195,8 +195,7 @@ class _Exchange:
                     f"the probe cannot send traffic of type '{request.traffic.name}' through a socket"
                 )
         with ThreadPoolExecutor(1) as thread:
-            # Entering a network namespace affects only the calling thread, so a temporary thread opens the
-            # sockets.
+            # Open the sockets in a temporary thread, so that the caller stays in its network namespace.
             for node, ends in by_node.items():
                 thread.submit(enter, node).result()
                 for end in ends:
@@ -349,7 +348,10 @@ class _Exchange:
         self.heard.answered.setdefault(self._requests[number], set()).add(name)
 
     def _parse(self, data: bytes) -> tuple[int, str] | None:
-        """Return the request index and the endpoint name in a payload, or None if it is not from this run."""
+        """Parse a probe payload into the request index and the endpoint name.
+
+        Return None if the payload does not belong to the current probe run.
+        """
         if len(data) < _HEADER.size:
             return None
         magic, nonce, number = _HEADER.unpack_from(data)

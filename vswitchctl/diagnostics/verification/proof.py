@@ -78,11 +78,12 @@ MAX_OUTSIDE_PATHS = 500
 
 
 class _TraceOutcome(NamedTuple):
-    """The result of tracing a packet.
+    """The result of tracing a test packet.
 
-    `delivered` is true if the packet and its reply both arrive. `said` is the decision about the path in
-    `walk`. `delivered` and `said` depend only on the flows. `loss` is set if the packet is lost because of a
-    fault.
+    - `delivered` is true if the flows deliver both the packet and its reply.
+    - `said` explains what the flows did with the packet.
+    - `loss` is set if a fault, such as a failed link, loses the packet. Faults do not affect `delivered` or
+      `said`.
     """
 
     delivered: bool
@@ -93,7 +94,7 @@ class _TraceOutcome(NamedTuple):
 
 
 class VerifyService:
-    """The service that verifies topologies. It is thread-safe.
+    """A thread-safe service that checks by tracing whether the installed flows match a topology.
 
     The traced packets are never sent, but the hosts may send health probes.
     """
@@ -108,11 +109,11 @@ class VerifyService:
         protections: Callable[[], tuple[ProtectionView, ...]] = tuple,
         health: ReadHealth = lambda _: (),
     ) -> None:
-        """Create the service.
+        """Create the verification service.
 
-        `peers` is the client for the daemons of other hosts. `whole` returns all topologies, including
-        topologies that do not use this host. `protections` returns the status of this host's safeguards
-        outside the OpenFlow tables, such as packet filters.
+        - `peers` is the client for the daemons of remote hosts.
+        - `whole` returns all topologies, whether or not they use this host.
+        - `protections` returns the status of this host's safeguards outside OpenFlow, such as packet filters.
         """
         self._flows = flows
         self._loop = loop
@@ -227,9 +228,9 @@ class _Proof:
         return self.outside[:MAX_OUTSIDE_PATHS]
 
     def _verify_nat_path(self, way: NatPath) -> TraceGenerator[bool]:
-        """Trace a packet along a NAT path, and record a difference if the result is not as declared.
+        """Trace a packet through NAT, and record a mismatch if the result contradicts the topology.
 
-        Raise UserError if the result depends on which host is the active gateway host.
+        Raise UserError if the result depends on which host is currently the active gateway.
         """
         topology = self._stored.topology
         outer = topology.routers[way.router].outside or ""
@@ -324,9 +325,9 @@ class _Proof:
     def _counted(
         self, source: str, following: TraceGenerator[bool], questions: int = 1
     ) -> TraceGenerator[bool]:
-        """Run a trace, and count it as incomplete if it is cut off or a host on the path is unavailable.
+        """Run a trace, and count it as incomplete if it hits the command limit or an unavailable host.
 
-        The packet of an incomplete trace might reach any tenant.
+        An incomplete trace leaves tenant isolation unproven, because the packet might reach any tenant.
         """
         try:
             return (yield from following)
@@ -432,7 +433,7 @@ class _Proof:
         def cross(node: str) -> HostNames:
             try:
                 return self._switches.cross(node)
-            # The trace continues, because another copy of the packet may still reach another tenant.
+            # Keep tracing the remaining copies of the packet, because they may reveal a leak between tenants.
             except HostUnavailable as error:
                 host_errors.append(error)
                 return self._switches.names
@@ -453,8 +454,7 @@ class _Proof:
             self.isolation.note(source.end, to, packet, walk)
         if walk.is_cut_off:
             raise TraceCutOff
-        # If the packet has passed NAT and reached its destination, an unavailable standby host does not
-        # matter.
+        # An unavailable standby gateway is ignored if the packet has reached its destination through NAT.
         if host_errors and not (walk.translations and walk.reached.keys() == {to}):
             raise host_errors[0]
         return walk
@@ -510,7 +510,7 @@ def _pair_of(way: NatPath) -> tuple[str, str]:
 
 
 def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:
-    """Raise UserError if the destination address is a virtual IP that another interface holds."""
+    """Raise UserError if the destination's virtual IP has moved to a different interface."""
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
     if moved := walk.reached.keys() & set(holders):

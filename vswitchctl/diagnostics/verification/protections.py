@@ -20,7 +20,7 @@ from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, Prote
 class SiteProtections(NamedTuple):
     """The status of the safeguards, such as packet filters, that the hosts have reported.
 
-    For each host that did not report, `unread` records the assumption that the host is protected.
+    `unread` has a note for each host that could not be checked and is only assumed to be protected.
     """
 
     views: tuple[ProtectionView, ...]
@@ -28,7 +28,7 @@ class SiteProtections(NamedTuple):
 
     @property
     def summary(self) -> ProtectionsView:
-        """Return the number of checked protections, and the protections that failed their check."""
+        """Return how many host safeguards (such as packet filters) were checked, and which failed."""
         checked = [view for view in self.views if view.status != "assumed"]
         failed = tuple(view for view in checked if view.status != "protected")
         return ProtectionsView(checked=len(checked), failed=failed)
@@ -37,10 +37,10 @@ class SiteProtections(NamedTuple):
 def site_protections(
     stored: Stored, host: str, local: Iterable[ProtectionView], peers: Peers | None, silent: Set[str]
 ) -> SiteProtections:
-    """Return the protections of a topology on this host and on its other hosts.
+    """Collect the status of safeguards, such as packet filters, from all hosts of a topology.
 
-    `local` contains the protections of this host. The hosts in `silent` have already failed to reply during
-    this verification, and are not asked again.
+    `local` has the results of this host. The hosts in `silent` are skipped, because they have already failed
+    to reply.
     """
     name = stored.topology.name
     views = [view.model_copy(update={"host": host}) for view in local if view.topology == name]
@@ -56,7 +56,7 @@ def site_protections(
     for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # An older release has neither this API route nor the protections.
+        except VswitchctlError as error:  # For example, the host runs an older release without this API.
             reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(

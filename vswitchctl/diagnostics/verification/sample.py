@@ -10,11 +10,11 @@ from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
-"""Verdicts with these reasons are not traced, because the endpoint never sends the packet to its peer."""
+"""A packet is not traced if its sender lacks the address, route or next hop to send it."""
 
 
 class SampledPacket(NamedTuple):
-    """A packet to trace. `traffic` is an index into `ExpectedMatrix.traffic`."""
+    """A test packet between two endpoints. `traffic` indexes the list of tested traffic kinds."""
 
     source: str
     to: str
@@ -23,10 +23,10 @@ class SampledPacket(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The packets that were chosen for a verification.
+    """The test packets that `verify` will trace.
 
-    `of` is the number of packets before sampling. `words` describes the sampling method, and is empty if all
-    packets were chosen.
+    The field `of` is the total number of packets before sampling. The field `words` describes the sampling
+    method, and is empty if all packets are traced.
     """
 
     questions: tuple[SampledPacket, ...]
@@ -68,7 +68,10 @@ def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
 
 
 def _count_packets(implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]) -> int:
-    """Count the packets of a full verification from the class sizes, without visiting each pair."""
+    """Count the packets that would be traced without sampling.
+
+    The function multiplies the sizes of endpoint groups instead of visiting each endpoint pair.
+    """
     groups: list[dict[tuple[int, str], int]] = [{}, {}]
     for node_counts, ends in zip(groups, (sources, targets), strict=True):
         for end in ends:

@@ -31,11 +31,11 @@ class UnmetExpectation(NamedTuple):
 
 
 def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
-    """Yield the pairs of endpoints that contradict the topology's `expect` key, if the key is set.
+    """Yield the endpoint pairs whose reachability contradicts the topology file's `expect` section.
 
-    Two endpoints in the same `reachable` group must exchange some traffic in every IP version that both have.
-    If the endpoints share no IP version, they must exchange Ethernet frames. Other pairs must exchange no
-    traffic, except through NAT to an outer network.
+    Two endpoints in the same `reachable` group must be able to communicate in every IP version that both
+    have. Without a common IP version, they must be able to exchange Ethernet frames. All remaining pairs must
+    be isolated, except for access through NAT to an external network.
     """
     expect = implied.topology.expect
     if expect is None:
@@ -44,7 +44,7 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
     verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
     for a, b in implied.pairs():
         if implied.leaves(a, b):
-            continue  # `expect` does not cover one-way access through NAT.
+            continue  # The file's `expect` section does not cover one-way access through NAT.
         classes = implied.class_of[a], implied.class_of[b]
         if classes not in verdicts:
             verdicts[classes] = _find_blocked_and_allowed(implied, implied.verdicts(a, b))
@@ -57,10 +57,10 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
 def _find_blocked_and_allowed(
     implied: ExpectedMatrix, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
-    """Return the indexes of one blocked and one allowed kind of traffic for a pair of endpoints.
+    """Find an example of blocked traffic and an example of allowed traffic between two endpoints.
 
-    The first index is None unless all traffic of a shared IP version is blocked. The second index is None if
-    no traffic is allowed.
+    Each example is an index into `verdicts`, or None if there is no example. Traffic counts as blocked only
+    if nothing passes in an IP version that both endpoints have.
     """
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
@@ -79,16 +79,16 @@ UNCONNECTED_REASONS = frozenset({Why.TENANT, Why.ADDRESS})
 
 
 def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
-    """Return the 'file:line' of a rule. If that line is unknown, return the line of the entity."""
+    """Return the 'file:line' of a rule, or else of the object (such as an ACL) that contains it."""
     return stored.sources.get(f"{entity}/{rule}") or stored.sources.get(entity)
 
 
 def matrix_views(
     stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Return the views of a matrix's endpoint groups, cells and kinds of traffic.
+    """Convert a reachability matrix for the API into endpoint groups, cells and kinds of traffic.
 
-    The cells between tenants that no router connects are omitted.
+    A cell has the results for one pair of groups. Cells are omitted for tenants with no router between them.
     """
     shown = {*sources, *targets}
     members = [
@@ -136,7 +136,7 @@ def _build_cells(stored: Stored, implied: ExpectedMatrix, numbers: Sequence[int]
 def decided_by(
     stored: Stored, implied: ExpectedMatrix, pair: tuple[str, str], verdict: Verdict
 ) -> tuple[str, str | None]:
-    """Return the explanation of a verdict, and the 'file:line' of the declaration that caused it."""
+    """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
     source, to = implied.endpoints[pair[0]], implied.endpoints[pair[1]]
     entity = deciding_entity(verdict, source, to)
     return explain_verdict(verdict, source, to), line_of(stored, entity, verdict.rule) if entity else None
@@ -145,7 +145,7 @@ def decided_by(
 def expectation_views(
     stored: Stored, implied: ExpectedMatrix, sources: Collection[str], targets: Collection[str]
 ) -> Iterator[DifferenceView]:
-    """Yield a difference for each endpoint pair for which `expect` contradicts the rest of the file.
+    """Report where a topology file's `expect` section contradicts the file's networks and ACLs.
 
     VMs that joined a network through libvirt are ignored, because the file does not declare them.
     """

@@ -1,7 +1,7 @@
-"""Prepare connections for bulk encoding with `struct`.
+"""Prepare conntrack entries for bulk encoding with `struct`.
 
-Connections whose messages have the same layout form a group. Each field of a group becomes a column, which is
-a list with one value for each connection.
+Entries are grouped by the binary format of their messages. Within a group, the values of each field, such as
+the source port, are collected in one list, called a column.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ UNSUPPORTED_PROTOCOL = "because connections with the protocol {} cannot be trans
 
 
 class Shape(NamedTuple):
-    """The properties of a connection that determine the layout of its encoded message.
+    """The properties of a conntrack entry that determine the binary format of its message.
 
     `nat` specifies whether NAT rewrites the source, the destination or both.
     """
@@ -42,10 +42,10 @@ class Shape(NamedTuple):
 def group_by_shape(
     connections: Iterable[Connection], untold: Callable[[Connection], str] = lambda _: ""
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
-    """Group the transferable connections by message layout, and count the rest by reason.
+    """Group connections by message format, so that each group can be encoded in bulk.
 
-    `untold` is an additional check. The check returns the reason why a connection cannot be transferred, or
-    an empty string.
+    The second result counts the unsupported connections by reason. The callback `untold` can reject a
+    connection by returning a reason, or accept it by returning ''.
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:
@@ -58,10 +58,11 @@ def group_by_shape(
 
 
 def tuple_columns(name: str, members: Sequence[Ends]) -> Columns:
-    """Return the addresses and ports of connection tuples as columns whose keys begin with `name`.
+    """Split conntrack tuples into one list for each field, for bulk encoding.
 
-    The columns "low" and "high" hold the source port and the destination port. For ICMP, "low" holds the
-    identifier, and "high" combines the type and the code.
+    - `{name}_source` and `{name}_destination` have the IP addresses.
+    - `{name}_low` has the source ports, or the ICMP identifiers.
+    - `{name}_high` has the destination ports, or the ICMP types and codes.
     """
     if members[0].icmp is None:
         low = [connection.source_port for connection in members]
@@ -78,7 +79,7 @@ def tuple_columns(name: str, members: Sequence[Ends]) -> Columns:
 
 
 def slot(octets: int, name: str) -> tuple[Part, ...]:
-    """Return a placeholder of `octets` bytes for a message template, filled from the column `name`."""
+    """Return a named placeholder for an integer of `octets` bytes in a binary message template."""
     return number(octets, Var(name), limit=(1 << 8 * octets) - 1)
 
 

@@ -19,10 +19,11 @@ dump.
 def dump_connections(
     zones: Collection[int], kind: str, appctl: Callable[..., str], protocol: str = ""
 ) -> Iterator[Connection]:
-    """Yield the conntrack entries of the given zones, possibly with entries of other zones.
+    """Yield the conntrack entries of the given zones.
 
-    `kind` is the datapath type. An empty `protocol` selects all protocols. Raises Unreachable or UserError if
-    the dump fails.
+    If many zones are requested, the whole table is dumped, and the caller must filter the entries. `kind` is
+    the datapath type. An empty `protocol` means all protocols. Raises Unreachable or UserError if the dump
+    fails.
     """
     selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= MAX_SEPARATE_DUMPS else [[]]
     for selector in selectors:

@@ -39,7 +39,7 @@ def _is_loadable(module: str, root: Path) -> bool:
         plan = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_TIMEOUT, check=True)
     except (OSError, subprocess.SubprocessError):
         return False  # `vswitchctl doctor` reports the module as missing.
-    # modprobe prints nothing for a blacklisted module. An 'install' line means that modprobe would run a
-    # command, such as /bin/false, instead of loading the module.
+    # modprobe prints nothing for a blacklisted module.
+    # modprobe prints an 'install' line if it would run a command, such as /bin/false, instead of loading.
     steps = plan.stdout.splitlines()
     return bool(steps) and steps[-1].startswith("builtin" if is_locked else ("builtin", "insmod"))

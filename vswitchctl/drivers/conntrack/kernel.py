@@ -74,8 +74,8 @@ def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
     shapes, untransferable = group_by_shape(connections)
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         errors = _send_requests(channel, shapes, zone, create=True)
-        # The kernel refuses NAT attributes for an entry that exists, even if they are unchanged
-        # (ctnetlink_change_conntrack in net/netfilter/nf_conntrack_netlink.c).
+        # The kernel refuses NAT attributes for an existing entry, so retry these entries without them.
+        # See ctnetlink_change_conntrack in net/netfilter/nf_conntrack_netlink.c.
         existing = {
             connection for connection, code in errors if code == errno.EOPNOTSUPP and connection.translated
         }

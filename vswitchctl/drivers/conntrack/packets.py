@@ -36,7 +36,7 @@ BOTH_NAT = "because the connection uses both source NAT and destination NAT"
 
 
 class Packets(NamedTuple):
-    """A batch of packet-outs that all have the same layout.
+    """A batch of OpenFlow packet-out messages that all have the same binary format.
 
     Each item of `bodies` has the encoded actions, followed by a frame. `actions` is the length of the encoded
     actions in bytes.
@@ -84,20 +84,20 @@ def _needs_renewal(shape: Shape) -> bool:
 
 @lru_cache(maxsize=64)
 def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
-    """Build the template of a packet-out that passes a frame through conntrack in both directions.
+    """Build the template of a packet-out that creates an established conntrack entry.
 
-    Return the length of the actions and the template. The frame passes in the original direction and then in
-    the reply direction. A TCP frame passes three times, and begins with the reply direction unless the
-    connection uses NAT.
+    The actions pass a frame through conntrack in the original direction and then in the reply direction. A
+    TCP frame passes three times. For TCP without NAT, the reply direction comes first.
 
-    The template is cached, because the final transfer needs the same template during the VM's downtime.
+    Return (length of the actions, template). The result is cached, because it is needed again while the
+    migrating VM is paused.
     """
     mark_actions = [
         set_field(f.CT_MARK, Var("mark")),
         *([set_field(f.CT_LABEL, Var("labels"))] * shape.labelled),
     ]
     commit_action = ct(zone, commit=True, force=True, execute=[*_nat(shape), *mark_actions])
-    # NAT rewrites the packet, so a connection with NAT is committed with a clone of the packet.
+    # Commit a clone of the packet if NAT is used, so that the later actions see unchanged headers.
     actions = [clone(commit_action) if shape.nat else commit_action, *_set_tuple(shape, "second"), ct(zone)]
     if shape.protocol == "tcp":
         actions += [*_set_tuple(shape, "first"), ct(zone)]
@@ -139,8 +139,7 @@ _FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6"
 def _frame(shape: Shape) -> list[Part]:
     """Return the template of the Ethernet frame that creates a conntrack entry.
 
-    The IP addresses come from the columns `first_source` and `first_destination`. Both MAC addresses are
-    zero.
+    The IP addresses, ports and checksums are placeholders. Both MAC addresses are zero.
     """
     low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
     rest = _FIXED_HEADER_FIELDS[shape.protocol]

@@ -23,9 +23,9 @@ _CLOSED_STATES = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
 """In these TCP states, a peer neither sends nor expects any more data (ct_dpif_tcp_state)."""
 
 REFRESH_INTERVAL = 10.0
-"""The interval in seconds at which transferred UDP and ICMP entries are created again.
+"""UDP and ICMP conntrack entries from another host are refreshed after this many seconds.
 
-The userspace datapath deletes such entries after 30 idle seconds (lib/conntrack.h).
+The userspace datapath would delete the entries after 30 idle seconds (lib/conntrack.h).
 """
 
 _OPENING_STATES = frozenset({"SYN_SENT", "SYN_RECV", "CLOSED"})
@@ -54,12 +54,14 @@ class Leaving(BaseModel):
 
 
 class TransferredConnections(NamedTuple):
-    """The connections of one transfer between hosts, in their original direction and without a zone.
+    """A batch of conntrack entries that is copied from one host to another.
 
-    `ended` lists the connections that were transferred earlier and have since closed. `left` counts the
-    untransferable connections by reason. In an incremental transfer, `left` holds the change of each count.
+    - `connections` has the open connections, in their original direction and without a zone.
+    - `ended` has the connections that have closed since an earlier batch.
+    - `left` counts the skipped connections by reason. In an incremental batch, each count is the difference
+      from the previous batch.
 
-    Remaining timeouts, TCP windows, and the expectations of FTP and TFTP are never transferred.
+    Remaining timeouts, TCP windows, and the expectations of FTP and TFTP are never copied.
     """
 
     connections: tuple[Connection, ...] = ()
@@ -68,10 +70,10 @@ class TransferredConnections(NamedTuple):
 
 
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:
-    """Select the open connections to transfer from the lines of a conntrack dump.
+    """Parse a conntrack dump, and return the open connections to copy to another host.
 
-    `gone` has the lines that have disappeared since the previous dump. A connection is omitted if only its
-    state has changed since that dump. Raises ValueError if a line is invalid.
+    `gone` has the lines that have disappeared since the previous dump. A connection is not copied again if
+    only its state has changed. Raises ValueError if a line is invalid.
     """
     (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
     previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
@@ -89,7 +91,7 @@ def fading(known: Iterable[Connection], change: TransferredConnections) -> tuple
 
 
 def apply_change(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
-    """Apply a change to the known connections, and return the connections that are then open."""
+    """Return the `known` connections with the newly opened added and the closed removed."""
     ended = {_key(connection) for connection in change.ended}
     latest = {_key(connection): connection for connection in (*known, *change.connections)}
     return tuple(connection for key, connection in latest.items() if key not in ended)
@@ -106,7 +108,7 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
-            # Restore the original direction. `Connection.opened` does the same, but needs an extra copy.
+            # Swap reversed tuples back here, because calling `Connection.opened` would cost an extra copy.
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
@@ -126,7 +128,7 @@ def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str])
 
 
 def count_unrenewed(lines: Iterable[str]) -> int:
-    """Count the transferred connections that still need the special flows for a migration.
+    """Count the conntrack entries that still depend on the temporary flows of a VM migration.
 
     `openflow_apps/conntrack/transferred_connections.py` defines these flows.
     """

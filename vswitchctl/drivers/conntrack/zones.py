@@ -41,7 +41,7 @@ class Conntrack:
         return frozenset(self._appctl.lines("dpctl/dump-conntrack", "-m", datapath, f"zone={zone}"))
 
     def inject(self, zone: int, connections: Iterable[Connection]) -> Counter[str]:
-        """Create conntrack entries in a zone, and update the marks of entries that already exist.
+        """Create conntrack entries in a zone, and update the ct_mark of entries that already exist.
 
         Return the number of failed entries for each failure reason. Open vSwitch does not report every
         failure, so the caller must read the zone to find missing entries. Raises Unreachable or ApplyError.

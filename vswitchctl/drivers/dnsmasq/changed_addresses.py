@@ -1,4 +1,4 @@
-"""Lets the namespace of a DHCP and DNS service talk to endpoints whose addresses have changed."""
+"""Keep dnsmasq able to reach its clients after their IP addresses have changed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def prepare_for_changed_addresses(namespace: str) -> None:
 
 
 def _forget_neighbours(iproute: IPRoute) -> None:
-    """Empty the neighbour cache, so that no reply goes to the MAC address of an address's former owner."""
+    """Flush the neighbour cache, so that replies to a reassigned IP address reach the new client."""
     for entry in list(iproute.get_neighbours()):
         if entry["family"] not in (socket.AF_INET, socket.AF_INET6):
             continue

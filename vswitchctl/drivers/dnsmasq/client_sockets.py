@@ -1,6 +1,7 @@
-"""Receives the messages of DHCP clients in a service's namespace, and sends the replies.
+"""Exchange frames with DHCP clients through packet sockets in the namespace of dnsmasq.
 
-The request filter drops all DHCPv6 messages, but a packet socket receives frames before that filter does.
+The namespace's packet filter drops all DHCPv6 messages. A packet socket still receives them, because it sees
+frames before the filter does.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class ClientSockets:
                 self._requests.recv(1)
 
     def fileno(self) -> int:
-        """Return a descriptor for ioctl calls in the namespace."""
+        """Return a socket's file descriptor, for ioctl calls in the network namespace of dnsmasq."""
         return self._replies.fileno()
 
     def close(self) -> None:

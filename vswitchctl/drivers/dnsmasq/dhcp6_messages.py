@@ -1,9 +1,9 @@
-"""Translates between a DHCPv6 client and dnsmasq, so that only the client's MAC address decides its lease.
+"""Rewrite DHCPv6 messages, so that a client's lease depends only on its MAC address.
 
-dnsmasq binds a lease to a DUID and an IAID, and it accepts any address of the subnet in a Rebind or a Confirm
-(dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and DHCP6CONFIRM). dnsmasq therefore receives each
-request for addresses as a Solicit, which creates no lease. The reply to the client combines the reserved
-addresses with the lifetimes and options that dnsmasq advertises.
+dnsmasq binds a lease to a DUID and an IAID. It accepts any address of the subnet in a Rebind or a Confirm
+(dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and DHCP6CONFIRM). To avoid both behaviours, this
+module passes each address request to dnsmasq as a Solicit, which creates no lease. The client then gets its
+reserved addresses, with the lifetimes and options that dnsmasq advertised.
 
 The functions do no I/O, and raise struct.error if a message is malformed. Section numbers refer to RFC 8415.
 """
@@ -33,7 +33,7 @@ _MIN_DUID_BYTES: Final = 3
 
 Options = Sequence[tuple[int, bytes]]
 Reserved = Sequence[Sequence[IPv6Address]]
-"""The reserved addresses of one MAC address, grouped by subnet."""
+"""The IPv6 addresses that are reserved for one client, grouped by subnet."""
 
 
 class Association(NamedTuple):
@@ -80,11 +80,12 @@ def parse_request(message: bytes) -> Request | None:
 
 
 def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes) -> bytes:
-    """Wrap a client's request in a Relay-forward message for dnsmasq.
+    """Wrap a client's DHCPv6 request in a Relay-forward message for dnsmasq.
 
-    `link` selects the subnet, and dnsmasq copies `token` to its reply. If the request were not relayed,
-    dnsmasq would look up the sender's MAC address by neighbour discovery, and would serve no other client
-    while it waits (src/dhcp6.c, get_client_mac).
+    `link` is an address in the client's subnet. `token` is a request ID that dnsmasq copies to its reply.
+
+    The relay message includes the client's MAC address. Without it, dnsmasq would use neighbour discovery and
+    block all clients while it waits (src/dhcp6.c, get_client_mac).
     """
     options = _without(request.options, (CLIENT_ID, SERVER_ID, RAPID_COMMIT, IA_NA, IA_TA))
     if client_id := dict(request.options).get(CLIENT_ID):
@@ -101,7 +102,7 @@ def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes)
 
 
 def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
-    """Return the token in a reply from dnsmasq, and the options that dnsmasq offers to the client."""
+    """Parse a Relay-reply from dnsmasq, and return the request ID and the options for the client."""
     values = dict(_parse_options(message[_RELAY_HEADER_BYTES:]))
     offer = values.get(RELAY_MESSAGE, b"")[_HEADER_BYTES:]
     return values.get(INTERFACE_ID, b""), list(_parse_options(offer))
@@ -110,9 +111,9 @@ def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
 def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes | None:
     """Return the reply to the client, or None if dnsmasq has not yet loaded the client's reservation."""
     requested = dict(request.options)
-    # The reply repeats the server ID from the request, even if that ID belongs to the client's previous
-    # server. A client that was moved to this network then does not have to wait until it rebinds. This is
-    # safe because no other server receives the client's messages.
+    # The reply repeats the server ID from the request, which may be the ID of the client's previous server.
+    # Repeating the server ID lets a client from another network get its new address without a Rebind.
+    # Using any server ID is safe, because only this server receives the client's messages.
     identifiers = dict(offer) | requested
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
@@ -178,9 +179,10 @@ def _answer_associations(
 
 
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
-    """Yield the reserved addresses that the client requests in each subnet.
+    """Yield the addresses to lease to a client, chosen from its reservations in each subnet.
 
-    If the client requests no reserved address of a subnet, yield that subnet's last reserved address.
+    The client gets the reserved addresses that it requested. If it requested none in a subnet, it gets its
+    last reserved address in that subnet.
     """
     for addresses in reserved:
         yield from [address for address in addresses if address in named] or addresses[-1:]

@@ -44,7 +44,7 @@ DHCP6_MESSAGES: Final = (
     *frames.require(bpf.LOAD_BYTE, frames.IPV6_NEXT_HEADER, socket.IPPROTO_UDP),
     *frames.require(bpf.LOAD_WORD, frames.IPV6_PAYLOAD, CLIENT_PORT << 16 | SERVER_PORT),
 )
-"""These BPF instructions select the DHCPv6 messages that clients send to a server."""
+"""These BPF instructions accept only the DHCPv6 messages that clients send to a server."""
 
 
 class Client(NamedTuple):
@@ -55,7 +55,7 @@ class Client(NamedTuple):
 
 
 class Dhcp6Proxy:
-    """Serves the DHCPv6 clients of one dnsmasq. If a message is lost, the client repeats its request."""
+    """A proxy between DHCPv6 clients and one dnsmasq. It leaves retransmission to the clients."""
 
     def __init__(self, instance: Instance, clients: ClientSockets) -> None:
         self._instance, self._clients = instance, clients
@@ -143,12 +143,13 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 
 
 def _open_relay_socket(namespace: str) -> socket.socket:
-    """Open the socket that relays messages to dnsmasq, bound to the service's link-local address.
+    """Open the socket that relays DHCPv6 messages to dnsmasq inside the namespace of dnsmasq.
 
-    Multicasts from this socket never leave the namespace. The socket uses the DHCPv6 server port, because
-    dnsmasq sends its replies to a relay on that port. With `bind-dynamic`, dnsmasq lets other sockets share
-    the port (dnsmasq 2.90, src/dhcp6.c, dhcp6_init), and Linux prefers the socket that is bound to an
-    address.
+    Multicasts from this socket never leave the namespace.
+
+    dnsmasq sends relay replies to UDP port 547, so the socket must share that port with dnsmasq. The option
+    `bind-dynamic` allows the sharing (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). The socket is bound to the
+    link-local address, so Linux delivers the replies to it rather than to dnsmasq.
     """
     enter(namespace)
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:

@@ -17,13 +17,16 @@ A query with the longest name and EDNS padding (RFC 8467) needs less than half o
 """
 
 MAX_QUERY_RATE: Final = 200
-"""The relay passes on this many queries per second for each network. Cached replies do not count."""
+"""The relay forwards at most this many DNS queries per second for each network.
+
+Queries that dnsmasq answers from its cache do not count.
+"""
 
 MAX_QUERY_BURST: Final = 1000
 """A network that has been quiet may send this many queries at once."""
 
 WARNING_INTERVAL: Final = 60.0
-"""The log has at most one warning about a network's rate limit in this many seconds."""
+"""The minimum number of seconds between two warnings that a network exceeds its DNS rate limit."""
 
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED = range(6)
 
@@ -40,7 +43,10 @@ See RFC 6895 section 3.1. The relay treats type 255 (ANY) as a normal lookup.
 """
 
 _OPT_RECORD: Final = struct.Struct("!BH6xH")
-"""An EDNS record begins with an empty name, its type, six other bytes, and its length (RFC 6891)."""
+"""The header of an EDNS record: an empty name, the type, six ignored bytes and the data length.
+
+See RFC 6891.
+"""
 
 
 def is_request(message: bytes) -> bool:
@@ -80,7 +86,7 @@ def refusal_code(request: bytes) -> int | None:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
     if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
-        # This check also refuses signed queries, because TSIG and SIG(0) signatures are additional records.
+        # Signed queries are refused here, because TSIG and SIG(0) signatures are additional records.
         return REFUSED
     return None
 

@@ -1,4 +1,4 @@
-"""Relays the DNS queries of one dnsmasq to resolvers, from its namespace to the host's namespace.
+"""Relay DNS queries from a dnsmasq in a network namespace to the upstream resolvers.
 
 A resolver sees the host's address as the source, and may allow updates or zone transfers from that address.
 The relay therefore forwards only ordinary queries (`dns_queries.py`).
@@ -86,7 +86,7 @@ class Relay(asyncio.DatagramProtocol):
             query.cancel()
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Refuse a query, or start to resolve it."""
+        """Handle a UDP query from dnsmasq: refuse it, or forward it in a background task."""
         if not is_request(data) or self._transport is None:
             return
         if refusal := self._refusal(data):
@@ -116,7 +116,10 @@ class Relay(asyncio.DatagramProtocol):
             self._transport.sendto(reply or server_failure(query), client)
 
     async def _serve_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Check and answer each query of a TCP connection. dnsmasq limits the number of its connections."""
+        """Reply to each DNS query on a TCP connection from dnsmasq.
+
+        The relay needs no connection limit, because dnsmasq limits how many connections it opens.
+        """
         with closing(writer):
             try:
                 while is_request(request := await read_message(reader)):

@@ -1,7 +1,7 @@
-"""Decides when each resolver gets a query, and which reply the client gets.
+"""Query the upstream DNS resolvers with failover, and choose the reply for the client.
 
-The resolvers always keep their configured order. The first resolver often knows internal names for which a
-later resolver replies NXDOMAIN, so the relay must not simply prefer the resolver that replied last.
+The resolvers are always tried in their configured order, regardless of which replied most recently. The order
+matters because the first resolver often knows internal names that later resolvers report as NXDOMAIN.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ QUERY_TIMEOUT: Final = 10.0
 """dnsmasq may forget a forwarded query after this many seconds (TIMEOUT in its src/config.h)."""
 
 RECHECK_INTERVAL: Final = 30.0
-"""After this many seconds, the normal timeouts apply again to a slow or unresponsive resolver."""
+"""A DNS resolver is remembered as slow or unresponsive for this many seconds."""
 
 Ask = Callable[[bytes, str], Awaitable[bytes | None]]
 
 
 @dataclass(slots=True)
 class _Resolver:
-    """The recent behaviour of one resolver. The times are values of `time.monotonic`."""
+    """A DNS resolver, with the `time.monotonic` times until which it counts as slow or down."""
 
     address: str
     slow_until: float = 0.0
@@ -53,11 +53,17 @@ class _Resolver:
 
     @property
     def timeout(self) -> float:
-        """Return the seconds to wait for this resolver before a later resolver's negative reply counts."""
+        """Return how many seconds to wait for this resolver before giving up on its reply.
+
+        After that time, a negative reply from a fallback resolver is accepted.
+        """
         return SHORT_HEAD_START if time.monotonic() < self.silent_until else RESOLVER_TIMEOUT
 
     async def ask(self, send: Ask, query: bytes) -> bytes | None:
-        """Return the resolver's reply. If the wait is cancelled, remember how long the resolver took."""
+        """Send a query to the resolver, and return the reply.
+
+        If the call is cancelled after a long wait, record the resolver as slow or unresponsive.
+        """
         started = time.monotonic()
         try:
             reply = await send(query, self.address)
@@ -105,7 +111,7 @@ class Resolvers:
                 break
         for attempt, _ in deadlines:
             await race.wait(attempt, None, unless=_is_conclusive)
-        # A negative reply is final only if all earlier resolvers have failed or timed out.
+        # Before accepting NXDOMAIN or an empty reply, wait for the resolvers with a higher priority.
         for attempt, deadline in deadlines:
             await race.wait(attempt, deadline - time.monotonic(), unless=has_records)
             if attempt.done() and (reply := attempt.result()) and _is_conclusive(reply):
@@ -113,7 +119,7 @@ class Resolvers:
 
 
 class _Race:
-    """The attempts to resolve one query, in the order of the resolvers."""
+    """The concurrent attempts to resolve one DNS query, with one attempt for each resolver."""
 
     def __init__(self) -> None:
         self._attempts: list[asyncio.Future[bytes | None]] = []
@@ -127,7 +133,10 @@ class _Race:
     async def wait(
         self, attempt: asyncio.Future[bytes | None], seconds: float | None, unless: Callable[[bytes], bool]
     ) -> None:
-        """Wait until `attempt` finishes, `seconds` have passed, or any reply meets the condition `unless`."""
+        """Wait up to `seconds` for the query to one resolver to finish.
+
+        Stop waiting early if the callback `unless` returns true for a reply from any resolver.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while not (attempt.done() or self.has(unless)):

@@ -34,20 +34,20 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 
 KEEPER_RESTART_INTERVAL: Final = 10.0
-"""The minimum number of seconds between two starts of the keeper, the process that supervises dnsmasq."""
+"""The process that supervises dnsmasq is restarted at most once in this many seconds."""
 
 
 class ServiceDriver:
-    """Starts, reconfigures and stops the dnsmasq instances of this host.
+    """A driver that starts, reconfigures and stops the dnsmasq instances of this host.
 
-    The driver finds the instances of a previous daemon by their directories.
+    After a daemon restart, the driver finds the existing instances by listing their directories.
     """
 
     def __init__(self, directory: Path = DIRECTORY, keeper_ended: Callable[[], None] = lambda: None) -> None:
         """Create the driver, and find the existing dnsmasq instances.
 
-        Another thread calls `keeper_ended` after the keeper process, which supervises dnsmasq, has exited.
-        The next call of `bring` restarts the keeper.
+        A background thread calls `keeper_ended` if the process that supervises dnsmasq exits. To restart that
+        process, call the method `bring`.
         """
         self._directory = directory
         self._keeper_ended = keeper_ended
@@ -90,8 +90,7 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
-            # This call may stop the keeper process of a previous daemon. The lock ensures that the old keeper
-            # is not in the middle of starting dnsmasq.
+            # Hold the lock, so that an old supervisor process is not stopped while it is starting dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
@@ -99,9 +98,8 @@ class ServiceDriver:
     def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
         """Install a namespace's packet filter and blackhole rules, and update the namespace's dnsmasq.
 
-        The daemon installs this protection only once, and the keeper process repairs it afterwards. If the
-        kernel cannot provide the protection, dnsmasq still serves the network, and the error is raised after
-        dnsmasq has been updated.
+        The filter and the rules are installed once. Afterwards, the process that supervises dnsmasq repairs
+        them. If the installation fails, dnsmasq is still updated before the error is raised.
         """
         try:
             if namespace not in self._protected:
@@ -111,7 +109,7 @@ class ServiceDriver:
             _update_instance(Instance(self._directory / namespace), spec)
 
     def _log_recoveries(self, served_networks: set[Owner]) -> None:
-        """Add a success to the restart log for each running dnsmasq whose last logged start failed.
+        """Record in the restart log which dnsmasq instances have recovered from a failed start.
 
         `vswitchctl doctor` then stops reporting the failure.
         """
@@ -126,11 +124,11 @@ class ServiceDriver:
         return self._keeper is not None and self._keeper.poll() is None
 
     def _wake_keeper(self) -> None:
-        """Signal the keeper process to check all dnsmasq instances, or start the keeper if necessary."""
+        """Tell the dnsmasq supervisor process to check all instances, or start it if it is not running."""
         if self._keeper is not None and self._keeper_runs:
             self._keeper.send_signal(signal.SIGHUP)
             return
-        # A keeper process that a previous daemon started may run a different version of vswitchctl.
+        # Replace a leftover dnsmasq supervisor process, because it may run another version of vswitchctl.
         stop_keeper(self._directory)
         self._keeper = start_keeper(self._directory)
         threading.Thread(target=self._follow, args=[self._keeper], name="DHCP keeper", daemon=True).start()

@@ -1,8 +1,7 @@
 """Start, stop and reload one dnsmasq process in a network namespace.
 
-Each instance has a directory, which remains when the daemon exits. dnsmasq reloads its reservations and names
-as an unprivileged user. The directory is therefore outside the daemon's own directory, which other users
-cannot enter.
+Each dnsmasq has a configuration directory, which remains when the vswitchctl daemon exits. dnsmasq reloads
+its files as an unprivileged user, so they cannot be stored in the daemon's private directory.
 """
 
 from __future__ import annotations
@@ -59,10 +58,11 @@ RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
 LOADED: Final = "loaded"
-"""This marker file contains the pid of a dnsmasq that has loaded the current files and has no outdated lease.
+"""The name of the file that shows that dnsmasq has its current configuration and no stale lease.
 
-The marker is deleted before a file changes, and written after dnsmasq was started or told to reload. It is
-therefore missing if a daemon died between these steps, or if an older release started dnsmasq.
+The file contains the PID of dnsmasq. It is deleted before a configuration change, and written after the start
+or reload of dnsmasq. It is missing if the daemon died during a change, or if an older release started
+dnsmasq.
 """
 
 _IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
@@ -81,7 +81,7 @@ def find_dnsmasq() -> str:
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """A dnsmasq process and its files. The process runs in the namespace named like `directory`."""
+    """A dnsmasq process and its files. The directory is named after the process's namespace."""
 
     directory: Path
 
@@ -145,10 +145,10 @@ class Instance:
             return ""
 
     def update(self, files: Mapping[str, str]) -> bool:
-        """Write the files, and start, restart or reload dnsmasq so that it serves them.
+        """Write the configuration files, and start, restart or reload dnsmasq to apply them.
 
-        Return whether a new process was started. Raises UserError if dnsmasq does not start, and OSError if
-        a file cannot be written.
+        Return whether a new process was started. Raises UserError if dnsmasq does not start, and OSError if a
+        file cannot be written.
         """
         self._prepare_directory()
         changed = {name: text for name, text in files.items() if self._read(name) != text}
@@ -217,9 +217,9 @@ class Instance:
     def _start(self, program: str) -> None:
         enter(self.namespace)
         if _IPV6_FORWARDING.exists():
-            # With forwarding off, the service's neighbour advertisements say that it is not a router, and
-            # hosts delete their default route (RFC 4861 section 7.2.5). The rules in `no_forwarding.py`
-            # prevent the namespace from forwarding any packet.
+            # Turn on IPv6 forwarding, so that the namespace's neighbour advertisements have the Router flag.
+            # Without the Router flag, clients delete their default route (RFC 4861 section 7.2.5).
+            # The rules in `no_forwarding.py` prevent the namespace from forwarding any packet.
             _IPV6_FORWARDING.write_text("1")
         command = [
             program,
@@ -249,7 +249,7 @@ class Instance:
         """Stop dnsmasq, even if it runs in a namespace that was deleted."""
         pid = read_pid(self.pidfile, PROGRAM)
         if self.pidfile.exists() and self._read(LOADED) is None:
-            # An older release may have started several processes, of which the pidfile names only the last.
+            # An older release may have left extra dnsmasq processes that are not in the pidfile.
             for other_pid in find_pids(self.pidfile, PROGRAM):
                 if other_pid != pid and runs_in(other_pid, self.namespace):
                     end_process(other_pid)
@@ -265,9 +265,9 @@ class Instance:
 
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[None]:
-    """Lock the directory of the instances. Callers hold this lock while they start or stop dnsmasq."""
+    """Hold the file lock that is required to start or stop any dnsmasq instance."""
     directory.mkdir(mode=0o711, parents=True, exist_ok=True)
-    directory.chmod(0o711)  # mkdir applies the umask, and dnsmasq must reach its files as another user.
+    directory.chmod(0o711)  # Override the umask, so that the dnsmasq user can reach its files.
     lock = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)

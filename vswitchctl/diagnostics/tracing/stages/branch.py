@@ -1,4 +1,4 @@
-"""Select the steps of one copy of a traced packet, and group them by bridge."""
+"""Extract the path of a single packet copy from a trace, and group its steps by bridge."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Visit = list[int]
 
 
 def visits_up_to(walk: Walk, last: int) -> list[Visit]:
-    """Return the steps of the packet copy that reaches step `last`, grouped by visit to a bridge."""
+    """Return the trace steps that lead to step `last`, with one list for each pass through a bridge."""
     visits: list[Visit] = []
     for number in _without_other_copies(walk, last):
         if not visits or walk.steps[number].table == CLASSIFY.id:
@@ -56,9 +56,10 @@ def _next_ids(step: TraceStep) -> set[int]:
 
 
 def leads_to(step: TraceStep, *tables: Table) -> bool:
-    """Check whether the actions of a step send the packet to one of the given tables.
+    """Check whether the actions of a trace step send the packet to one of the given tables.
 
-    A table that was inserted into a pipeline stage counts as the first built-in table of that stage.
+    A feature may insert extra tables into a pipeline stage. A jump to an extra table counts as a jump to the
+    first built-in table of that stage.
     """
     targets = filter(None, map(find_table, _next_ids(step)))
     target_ids = {target.stage.entry_id if target.stage else target.id for target in targets}
@@ -66,5 +67,5 @@ def leads_to(step: TraceStep, *tables: Table) -> bool:
 
 
 def is_flood(step: TraceStep) -> bool:
-    """Check whether a step copies the packet to the ports of its network."""
+    """Check whether a trace step floods the packet to the ports of the packet's network."""
     return step.table == FLOOD.id and any("resubmit" in action for action in step.actions)

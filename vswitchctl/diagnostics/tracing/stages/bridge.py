@@ -1,4 +1,4 @@
-"""Derive the stages that a packet passes inside one bridge."""
+"""Summarise what happens to a traced packet inside one bridge, such as ACL checks and routing."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from vswitchctl.model.views.trace import Stage
 
 
 def bridge_stages(context: Context, visit: Visit, sender: str) -> Iterator[Stage]:
-    """Yield the stages of one pass of a packet through a bridge.
+    """Yield the trace summary entries for one pass of a packet through a bridge.
 
     `sender` is the endpoint at the ingress port, or '' if the port has no endpoint.
     """

@@ -1,4 +1,4 @@
-"""Hold the data that is needed to summarise the path of one traced packet as stages."""
+"""Hold the data from which the readable summary of a packet trace is built."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Context:
         return names.of_bridge(bridge) if bridge in names.bridges else Names()
 
     def cause(self, step: int) -> tuple[Owner, int] | None:
-        """Return the entity and the rule from which the flow of a step was compiled."""
+        """Return the topology object (such as an ACL) and the rule number behind a trace step's flow."""
         return self.origins.owner(self.walk.steps[step])
 
     def network(self, step: int) -> str:
@@ -53,7 +53,7 @@ class Context:
         return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
 
     def receiver(self, step: int) -> str:
-        """Return the peer of the output port that is selected for the packet after a trace step."""
+        """Return the name of what is connected to the packet's output port at a trace step, or ''."""
         port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
         return self.hosts.names.behind.get(port, "")
 
@@ -61,19 +61,22 @@ class Context:
         return self.hosts.host_of(bridge) or self.hosts.names.host
 
     def place(self, bridge: str) -> str:
-        """Name a bridge, and also its host if the topology has several hosts."""
+        """Return 'bridge NAME', followed by 'of host HOST' if the topology has several hosts."""
         is_site = len(self.topology.hosts) > 1
         return f"bridge {bridge} of host {self.host(bridge)}" if is_site else f"bridge {bridge}"
 
     def line(self, cause: tuple[Owner, int] | None) -> str:
-        """Return ' (FILE:LINE)' for an entity or its rule, or '' if the line is unknown."""
+        """Return ' (FILE:LINE)' for an object or rule in the topology file, or '' if it is unknown."""
         source = self.hosts.names.source(*cause) if cause else None
         return f" ({source})" if source else ""
 
     def stage(
         self, kind: StageKind, bridge: str, text: str, cause: tuple[Owner, int] | None = None, **fields: Any
     ) -> Stage:
-        """Create a trace stage on a bridge. `cause` is the entity and the rule that handle the packet."""
+        """Create a trace summary entry that describes what happens to the packet on a bridge.
+
+        `cause` identifies the responsible topology object, such as an ACL, and its rule number.
+        """
         if cause is not None:
             source = self.hosts.names.source(*cause)
             fields |= {"entity": cause[0].text, "rule": cookies.shown_rule(*cause), "source": source}
@@ -82,10 +85,10 @@ class Context:
     def stage_at(
         self, kind: StageKind, step: int, text: str, cause: tuple[Owner, int] | None = None
     ) -> Stage:
-        """Create the stage for a trace step, and set its `stops` flag if the step drops the packet."""
+        """Create the summary entry for a trace step, and record whether the step drops the packet."""
         return self.stage(kind, self.walk.steps[step].bridge, text, cause, stops=step == self.dropping_step)
 
     def drop_stage(self, kind: StageKind, step: int, cause: tuple[Owner, int] | None = None) -> Stage:
-        """Create the stage of the step that drops the packet, with the reason from the verdict."""
+        """Create the trace summary entry that says where and why the packet is dropped."""
         place = self.place(self.walk.steps[step].bridge)
         return self.stage_at(kind, step, f"dropped on {place}: {self.decision.reason}", cause)

@@ -1,4 +1,4 @@
-"""Derive the stages of VLANs and of links between bridges from the steps of a trace."""
+"""Describe the links and VLANs over which a traced packet leaves a bridge."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.model.views.trace import Stage
 
 
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
-    """Return the stage that describes how the packet travels to another bridge after step `number`."""
+    """Describe how the packet travels to the next bridge after the trace step with index `number`."""
     output, names = context.walk.outputs.get(number), context.hosts.names
     # The patch port of a VLAN interface leads back into the same bridge.
     if output is None or output.bridge == far_bridge:
@@ -36,7 +36,7 @@ def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | No
 
 
 def exit_stage(context: Context, number: int, end: str) -> Stage | None:
-    """Return the stage in which the packet leaves the last bridge for an uplink or a Linux bridge."""
+    """Describe how the packet leaves Open vSwitch through an uplink or to a Linux bridge."""
     node, bridge = context.topology.nodes.get(end), context.walk.steps[number].bridge
     if isinstance(node, LinuxBridge):
         return context.stage(
@@ -45,7 +45,7 @@ def exit_stage(context: Context, number: int, end: str) -> Stage | None:
     if not isinstance(node, Uplink):
         return None
     output = context.walk.outputs.get(number)
-    # A packet for an unresolved next hop has no output yet, so the tag comes from the uplink's trunk.
+    # If the next hop is unresolved, the trace has no output action, so use the uplink's configured VLAN.
     vlan = output.vid if output is not None else node.trunk.get(context.network(number))
     text = f"the packet leaves {context.place(bridge)} through uplink {end} ({_tagging(vlan)})"
     return context.stage("vlan", bridge, text, vlan=vlan)

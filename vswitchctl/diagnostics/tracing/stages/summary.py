@@ -1,4 +1,4 @@
-"""Assemble the stages of one direction of a trace, from its source to the place at which it ends."""
+"""Build the readable summary of a traced packet's path, from its source to its delivery or drop."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from vswitchctl.topology.similar_names import list_some
 
 
 def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence[str]) -> tuple[Stage, ...]:
-    """Return the stages of a packet that is sent to `to`.
+    """Return the readable summary of a packet's path towards the destination `to`.
 
-    `arrived` lists everything that any copy of the packet reaches.
+    `arrived` names all receivers of the packet. A flooded packet can have several receivers.
     """
     decision, walk, source = context.decision, context.walk, context.source
     receivers = [end for end in arrived if end not in (source.end, source.via)]
@@ -96,7 +96,7 @@ def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -
 
 
 def _multiple_receivers_stage(context: Context, to: str, ends: Sequence[str]) -> Stage:
-    """Return the last stage of a packet that arrives in several places."""
+    """Return the last entry of the trace summary for a packet that has several receivers."""
     bridge, names = context.source.bridge, list_some([describe_endpoint(end) for end in ends])
     if context.decision.verdict == "elsewhere":
         return context.stage(
@@ -146,9 +146,9 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
 
 
 def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
-    """Yield a stage for the link on which the packet is lost, and a stage for the fault.
+    """Yield the trace summary entries that show on which link a fault causes the packet's loss.
 
-    The stage does not describe the fault, because a tenant may not be allowed to see its details.
+    The entries omit the details of the fault, because a tenant may not be allowed to see them.
     """
     bridge = context.walk.steps[loss.step].bridge if loss.step >= 0 else context.source.bridge
     link = None
