@@ -19,7 +19,7 @@ from vswitchctl.time_scale import scaled
 ECHO_TIMEOUT: Final = scaled(1.0)
 ROUND_INTERVAL: Final = scaled(0.05)
 REPEAT_ROUNDS: Final = 4
-"""Requests that got no reply are sent again after this many rounds."""
+"""An unanswered echo request is sent again after this many polling intervals."""
 
 IP_MTU_DISCOVER, IPV6_MTU_DISCOVER, PROBE = 10, 23, 3
 """The socket options for path MTU discovery, and their value `PROBE` (see ip(7) and ipv6(7)).
@@ -35,9 +35,10 @@ _ICMP: Final = struct.Struct("!BBHHH")
 
 
 def ping_addresses(sizes: Mapping[str, int]) -> dict[str, PingResult]:
-    """Ping all addresses at once. `sizes` maps each address to the size of the IP packets that should pass.
+    """Ping several IP addresses in parallel, and measure the path MTU to each address.
 
-    The function returns as soon as all full-sized requests have a reply. Raises OSError without permission.
+    `sizes` maps each address to its expected path MTU in bytes. The function returns early if every address
+    replies to a packet of that size. Raises OSError if the process may not open an ICMP socket.
     """
     with ExitStack() as stack, selectors.DefaultSelector() as selector:
         pingers = [stack.enter_context(closing(_Pinger(*target))) for target in sizes.items()]
@@ -56,7 +57,10 @@ def ping_addresses(sizes: Mapping[str, int]) -> dict[str, PingResult]:
 
 
 class _Pinger:
-    """Pings one address. Each request carries the size of its IP packet as its sequence number."""
+    """Measures the path MTU to one IP address with ICMP echo requests of different sizes.
+
+    The sequence number of a request is set to its packet size, so a reply shows which size got through.
+    """
 
     def __init__(self, address: str, size: int) -> None:
         self._version, self._size = ip_address(address).version, size
@@ -83,16 +87,16 @@ class _Pinger:
                     self.socket.send(self._request(size))
 
     def _sizes(self) -> Iterator[int]:
-        """Return the packet sizes to try.
+        """Yield the packet sizes for the next echo requests.
 
-        The full size comes first, so that a rate limit cannot drop only the full-sized request.
+        The largest request is sent first, so that a rate limit cannot drop only the largest request.
         """
         yield self._size
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size
             return
-        # Try sizes that exceed the largest successful size by powers of two. Each round thus finds one more
-        # bit of the remaining difference to the path MTU.
+        # Search for the path MTU by adding each power of two to the largest packet size that got a reply.
+        # Each round of pings at least halves the remaining distance to the path MTU.
         steps = (self._size - self._largest - 1).bit_length()
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))
 
@@ -107,8 +111,8 @@ class _Pinger:
             # A raw IPv4 socket also returns the IP header (raw(7)).
             offset = (data[0] & 0x0F) * 4 if is_raw and self._version == 4 else 0
             kind, _, _, identifier, size = _ICMP.unpack_from(data, offset)
-            # Only a raw socket needs the identifier check. For an echo socket, the kernel chooses the
-            # identifier and filters the replies.
+            # The ICMP identifier has to be checked only on a raw socket.
+            # On an ICMP echo socket, the kernel chooses the identifier and filters the replies.
             if kind == REPLY[self._version] and (identifier == self._identifier or not is_raw):
                 self._largest = max(self._largest, min(size, self._size))
 

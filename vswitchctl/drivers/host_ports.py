@@ -1,4 +1,4 @@
-"""Find the bridge ports through which the host itself uses the NICs of its uplinks.
+"""Find the bridge ports that carry the host's own traffic after a NIC has become an uplink.
 
 The module reads sysfs instead of netlink, so that commands start quickly.
 """
@@ -12,7 +12,7 @@ from vswitchctl.model.state.resources import parse_alias
 
 
 def moved_devices() -> list[str]:
-    """Return the uplink NICs that the host uses through a bridge port that vswitchctl created.
+    """Return the uplink NICs for which vswitchctl has moved the host's traffic to a bridge port.
 
     The function reads sysfs, so commands can call it while the daemon is not running.
     """

@@ -83,13 +83,14 @@ def enter(namespace: str) -> None:
 
 
 def runs_in(pid: int, namespace: str) -> bool:
-    """Check whether a process runs in the network namespace that has this name now.
+    """Check whether a process runs in the named network namespace.
 
-    Reading /proc/PID/ns/net of another user's process needs CAP_SYS_PTRACE (namespaces(7)), which the
-    systemd unit does not grant. All users may read /proc/PID/net, and Linux gives its files different inode
-    numbers in each network namespace (fs/proc/generic.c, proc_register). Linux reuses the numbers of a
-    namespace that has ended. A reused number cannot cause a false match, because a namespace continues to
-    exist while the process runs in it.
+    The check compares the inode number of /proc/PID/net/dev, which is world-readable and differs between
+    namespaces (fs/proc/generic.c, proc_register). Linux reuses an inode number only after its namespace is
+    destroyed. The process keeps its namespace alive, so a false match is impossible.
+
+    The check cannot use /proc/PID/ns/net. For another user's process, that file requires CAP_SYS_PTRACE
+    (namespaces(7)), which the systemd unit does not grant.
     """
     return run_in_thread(lambda: _enter_and_compare(pid, namespace))
 

@@ -1,10 +1,12 @@
-"""The process that restarts dnsmasq instances when they exit, and relays their queries to resolvers.
+"""The keeper process, which restarts dnsmasq after a crash and relays dnsmasq's DNS queries.
 
-The keeper runs even if the daemon is stopped. It opens a socket in the namespace of each instance, and
-forwards the queries from that socket through the host's own namespace. That socket is the instance's only
-path out of its namespace, so only DNS messages pass between a tenant's network and the host.
+The keeper keeps running while the vswitchctl daemon is stopped. Each dnsmasq runs in its own network
+namespace. The keeper receives dnsmasq's queries on a socket in that namespace, and forwards them to resolvers
+from the host's namespace. dnsmasq has no other path out of its namespace, so only DNS messages pass between a
+tenant's network and the host.
 
-The keeper also keeps each namespace protected (`protection.py`) and runs its DHCPv6 proxy (`dhcp6_proxy.py`).
+In each namespace, the keeper also repairs the packet filter and blackhole rules (`protection.py`) and runs a
+DHCPv6 proxy (`dhcp6_proxy.py`).
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ from vswitchctl.errors import VswitchctlError
 
 
 class Keeper:
-    """Supervises all dnsmasq instances in a directory."""
+    """Supervises all dnsmasq instances whose configuration files are under one directory."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -47,14 +49,15 @@ class Keeper:
         self._attempts: dict[str, tuple[int, float]] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
-        # The DNS relays of one network share a rate limit, which is freed with the network's last relay.
+        # All DNS relays of a network share one rate limiter.
+        # The weak reference frees the rate limiter when no relay uses it.
         self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:
         """Supervise the dnsmasq instances until the process receives SIGTERM."""
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGHUP, self._changed.set)
-        # `driver.start_keeper` blocked SIGHUP so that the signal could not arrive before its handler existed.
+        # This process starts with SIGHUP blocked, so that the signal cannot arrive before its handler is set.
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
         while True:
             self._changed.clear()
@@ -75,7 +78,7 @@ class Keeper:
         name = instance.namespace
         pid = instance.pid
         if pid is None:
-            # The daemon holds the lock while it restarts dnsmasq. Such a restart must not count as a crash.
+            # Check again under the lock, so that a deliberate restart by the daemon is not seen as a crash.
             with lock_directory(self._directory):
                 pid = instance.pid
         if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
@@ -125,11 +128,11 @@ class Keeper:
             os.close(pidfd)
 
     async def _enter(self, instance: Instance) -> None:
-        """Start the DNS relay of an instance, and the `Guard` that maintains its packet filter."""
+        """Start the DNS relay for a dnsmasq instance, and start monitoring its packet filter."""
         await self._close_relay_and_guard(instance.namespace)
         owner = instance.owner
-        # Skip an incomplete instance. The daemon sends SIGHUP after it has created the files and the
-        # namespace.
+        # Skip a dnsmasq instance whose files or network namespace do not exist yet.
+        # The daemon sends SIGHUP to this process after creating the files and the namespace.
         if not owner or not (NETNS_DIR / instance.namespace).exists():
             return
         report = partial(
@@ -148,7 +151,7 @@ class Keeper:
             self._log.add(f"DNS relay of {owner}", LOG_COMMAND, str(error))
 
     async def _close_relay_and_guard(self, namespace: str) -> None:
-        """Close the DNS relay and the `Guard` of a namespace."""
+        """Close the DNS relay of a network namespace, and stop monitoring its packet filter."""
         if relay := self._relays.pop(namespace, None):
             relay.close()
         if guard := self._guards.pop(namespace, None):
@@ -160,7 +163,7 @@ def _prepare_process() -> None:
     logging.basicConfig(
         format="vswitchctl-dhcp: %(message)s", handlers=[SysLogHandler("/dev/log", SysLogHandler.LOG_DAEMON)]
     )
-    # Each pending query has a socket. A few busy networks must not use up the sockets of all networks.
+    # Each pending DNS query needs a socket, so a few busy networks could exhaust a low limit on open files.
     raise_file_limit()
 
 

@@ -20,14 +20,20 @@ from vswitchctl.drivers.netns import enter
 from vswitchctl.errors import UserError
 
 _QUERY: Final = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + b"\x11vswitchctl-health\0" + struct.pack("!HH", 1, 1)
-"""A query for the A record of a name without a dot. `domain-needed` keeps dnsmasq from forwarding it."""
+"""The health check sends this DNS query for the A record of 'vswitchctl-health'.
+
+dnsmasq replies by itself, because its option `domain-needed` forbids forwarding a name without a dot.
+"""
 
 _DNS_PORT: Final = 53
 _ATTEMPTS: Final = 8
 
 
 def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
-    """Return the namespaces whose dnsmasq replies. `addresses` maps namespaces to service addresses."""
+    """Return the network namespaces in which dnsmasq replies to a DNS query.
+
+    `addresses` maps each namespace to the IP address on which dnsmasq listens.
+    """
     with ExitStack() as stack:
         with ThreadPoolExecutor(1) as thread:  # The thread stays in a namespace, so it must not be reused.
             waiting = thread.submit(_open_sockets, addresses, stack).result()
@@ -37,7 +43,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
             selector.register(query_socket, selectors.EVENT_READ, namespace)
         for _ in range(_ATTEMPTS):
             for namespace, query_socket in waiting.items():
-                # Sending fails if the service lacks its IP address. The service then counts as not replying.
+                # Sending fails if dnsmasq's IP address is missing, and dnsmasq then counts as not replying.
                 with suppress(OSError):
                     query_socket.sendto(_QUERY, (addresses[namespace], _DNS_PORT))
             deadline = time.monotonic() + timeout / _ATTEMPTS
@@ -48,7 +54,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
 
 
 def _open_sockets(addresses: Mapping[str, str], stack: ExitStack) -> dict[str, socket.socket]:
-    """Open a socket in each namespace that exists.
+    """Open a UDP socket in each of the given network namespaces, skipping missing namespaces.
 
     The sockets are not connected, so only a reply makes a socket readable.
     """

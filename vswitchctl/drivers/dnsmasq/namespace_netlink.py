@@ -16,19 +16,28 @@ from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
 
 DEVICE: Final = "eth0"
-"""The service's device inside its namespace, as named in `features/dhcp/compile_dnsmasq.py`."""
+"""The name of the network interface on which dnsmasq listens inside its namespace.
+
+The name must match the name in `features/dhcp/compile_dnsmasq.py`.
+"""
 
 Result = TypeVar("Result")
 
 
 def with_iproute_in(namespace: str, action: Callable[[IPRoute], Result]) -> Result:
-    """Call the action with an IPRoute, in a thread that has entered the namespace. Raises OSError."""
+    """Call `action` with a pyroute2 IPRoute socket inside a network namespace.
+
+    The call runs in a separate thread. Raises OSError.
+    """
     _require_namespace(namespace)
     return run_in_namespace(namespace, lambda: call_iproute(action))
 
 
 def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Result:
-    """Call the action with a netlink channel, in a thread that has entered the namespace. Raises OSError."""
+    """Call `action` with a netlink socket inside a network namespace.
+
+    The call runs in a separate thread. Raises OSError.
+    """
     _require_namespace(namespace)
 
     def call() -> Result:

@@ -1,8 +1,8 @@
-"""Keeps the namespace of a DHCP and DNS service from forwarding packets.
+"""Prevents the network namespace of dnsmasq from acting as a router.
 
-IPv6 forwarding has to stay on in the namespace (see `instance.py`), and a new namespace inherits IPv4
-forwarding from the host. A routing rule therefore discards every packet that arrives on the service's device
-and is not for a local address. Linux sends no ICMP redirect or error for a packet that the rule discards.
+The IPv6 forwarding sysctl has to stay on in the namespace (see `instance.py`), and a new namespace inherits
+IPv4 forwarding from the host. A blackhole routing rule therefore discards every incoming packet that is not
+for a local address. Linux sends no ICMP redirect or error for the discarded packets.
 """
 
 from __future__ import annotations
@@ -23,19 +23,20 @@ RULE_PRIORITY: Final = 1
 """The blackhole rule comes directly after the kernel's rule for local addresses, which has priority 0."""
 
 _ADD_RULE: Final = (rtnl.RTM_NEWRULE, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE)
-"""The netlink message type and flags that add a routing rule without NLM_F_EXCL.
+"""The netlink message type and flags for adding a routing rule.
 
-pyroute2's command "add" sets NLM_F_EXCL, with which Linux can mistake a narrower rule for a duplicate.
+pyroute2's command "add" is not used, because it sets NLM_F_EXCL. With that flag, Linux can reject the new
+rule as a duplicate if a more specific rule exists.
 """
 
 _ALWAYS_LISTED: Final = ("FRA_TABLE", "FRA_SUPPRESS_PREFIXLEN", "FRA_PROTOCOL")
-"""Linux reports these attributes for every routing rule. The attributes do not select packets."""
+"""Linux reports these attributes for every routing rule, but they are not match conditions."""
 
 _SETTINGS: Final = {socket.AF_INET: Path("/proc/sys/net/ipv4"), socket.AF_INET6: Path("/proc/sys/net/ipv6")}
 
 
 def forwards_packets(namespace: str) -> bool:
-    """Check in the kernel whether the namespace would forward IPv4 or IPv6 packets from its endpoints.
+    """Check whether dnsmasq's network namespace would forward IPv4 or IPv6 packets from clients.
 
     Raises OSError if the namespace cannot be read.
     """
@@ -47,12 +48,12 @@ def stop_forwarding(iproute: IPRoute) -> None:
     (_SETTINGS[socket.AF_INET] / "ip_forward").write_text("0")
     for family in ip_families():
         if not any(map(_is_blackhole, _read_rules(iproute, family))):
-            # If the daemon and the keeper add the rule at the same time, the duplicate does no harm.
+            # If two processes add the blackhole rule at the same time, the duplicate rule does no harm.
             iproute.rule(_ADD_RULE, family=family, priority=RULE_PRIORITY, iifname=DEVICE, action="blackhole")
 
 
 def ip_families() -> list[socket.AddressFamily]:
-    """Return the IP versions of this kernel, which may have been booted without IPv6."""
+    """Return the IP address families that the kernel supports. IPv6 may be disabled at boot."""
     return [family for family, directory in _SETTINGS.items() if directory.exists()]
 
 
@@ -78,7 +79,7 @@ def _read_rules(iproute: IPRoute, family: int) -> list[fibmsg]:
 
 
 def _is_blackhole(rule: fibmsg) -> bool:
-    """Check whether a rule discards all packets that arrive on the service's device, and not only some."""
+    """Check whether a routing rule discards every packet that arrives on dnsmasq's interface."""
     selectors = {name: value for name, value in rule["attrs"] if name not in _ALWAYS_LISTED}
     return (
         rule["action"] == FR_ACT_BLACKHOLE

@@ -24,11 +24,17 @@ from vswitchctl.drivers.netns import NETNS_DIR, enter
 from vswitchctl.errors import UserError
 
 REPAIR_DELAY: Final = 0.1
-"""A repair starts this many seconds after a netlink notification, so that it covers a series of changes."""
+"""The delay in seconds between a netlink notification and the repair of the packet filter.
+
+The delay lets one repair handle a burst of changes.
+"""
 
 
 def protect(namespace: str) -> None:
-    """Add the blackhole rules and the request filter if they are missing. Raises UserError."""
+    """Add the blackhole routing rules and the packet filter to dnsmasq's namespace, if missing.
+
+    Raises UserError.
+    """
     try:
         with_channel_in(namespace, _protect)
     except OSError as error:
@@ -43,17 +49,17 @@ def protect(namespace: str) -> None:
 
 def _protect(channel: Channel) -> None:
     call_iproute(stop_forwarding)
-    # A missing device is not an error. `Guard` adds the packet filter after the daemon has created the
-    # device.
+    # If dnsmasq's interface does not exist yet, the packet filter is added later, when the interface appears.
     for index, name in socket.if_nameindex():
         if name == DEVICE:
             install_request_filter(channel, index)
 
 
 class Guard:
-    """Maintains the packet filter and blackhole rules of one namespace until `close` is called.
+    """Repairs the packet filter and blackhole routing rules in dnsmasq's namespace until closed.
 
-    The guard also runs the DHCPv6 proxy, and refuses DHCPv4 renewals of outdated addresses.
+    The guard also runs the DHCPv6 proxy, and sends a NAK if a DHCPv4 client renews an address that is no
+    longer reserved for the client.
     """
 
     def __init__(self, instance: Instance, report: Callable[[str], None]) -> None:
@@ -72,7 +78,10 @@ class Guard:
             self._tasks.append(asyncio.create_task(Dhcp6Proxy(instance, clients).run()))
 
     async def close(self) -> None:
-        """End the tasks and close the sockets, which would keep a deleted namespace alive."""
+        """Cancel the background tasks and close the sockets.
+
+        An open socket would prevent the kernel from freeing a deleted network namespace.
+        """
         for task in self._tasks:
             task.cancel()
         await asyncio.wait(self._tasks)
@@ -92,16 +101,20 @@ def _open_sockets(namespace: str) -> tuple[socket.socket, ClientSockets, ClientS
 
 
 def _open_change_socket() -> socket.socket:
-    """Open a socket that reports changes of rules, filters and devices in the calling thread's namespace."""
+    """Open a netlink socket that reports changes to routing rules, tc filters and interfaces.
+
+    The socket monitors the network namespace of the calling thread.
+    """
     changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
     changes.bind((0, RTMGRP_LINK | RTMGRP_TC | RTMGRP_IPV4_RULE | RTMGRP_IPV6_RULE))
     return changes
 
 
 async def _keep_protected(instance: Instance, changes: socket.socket, report: Callable[[str], None]) -> None:
-    """Protect the namespace now and after each change, until the task is cancelled.
+    """Repair the packet filter and blackhole rules now and after each netlink notification.
 
-    The function `report` receives the message of each new failure, and an empty text after a recovery.
+    The task runs until it is cancelled. It calls `report` with the message of each new failure, and with an
+    empty string after a recovery.
     """
     last_failure = ""
     while True:
@@ -109,7 +122,7 @@ async def _keep_protected(instance: Instance, changes: socket.socket, report: Ca
         try:
             await asyncio.to_thread(protect, instance.namespace)
         except UserError as error:
-            # If the namespace is gone, the daemon either deletes the service or creates the namespace again.
+            # A missing namespace is not reported, because the daemon will recreate it or delete the service.
             failure = str(error) if (NETNS_DIR / instance.namespace).exists() and instance.wanted else ""
         if failure != last_failure:
             report(failure)
@@ -118,7 +131,7 @@ async def _keep_protected(instance: Instance, changes: socket.socket, report: Ca
 
 
 async def _wait_for_changes(changes: socket.socket) -> None:
-    """Wait for a notification, then wait for REPAIR_DELAY and discard all pending notifications."""
+    """Wait for a netlink notification, then sleep briefly and discard the rest of the burst."""
     try:
         await asyncio.get_running_loop().sock_recv(changes, 1)
         await asyncio.sleep(REPAIR_DELAY)

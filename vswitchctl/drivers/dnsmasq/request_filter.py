@@ -1,11 +1,11 @@
-"""A tc ingress filter that lets only the requests of clients reach a DHCP and DNS service.
+"""A tc ingress filter that protects dnsmasq by accepting only legitimate client requests.
 
-dnsmasq trusts the contents of a DHCP message, and OpenFlow cannot match these contents. A DECLINE disables a
-reservation for ten minutes (dnsmasq, src/rfc2131.c, DHCPDECLINE; src/rfc3315.c, DHCP6DECLINE). A message also
-names its client itself, in the field chaddr. The filter drops all DHCPv6 messages, which dnsmasq receives
-only through `dhcp6_proxy.py`.
+dnsmasq trusts the contents of a DHCP message, and OpenFlow cannot inspect the contents. For example, a client
+could put another client's MAC address in the field chaddr. A DHCPDECLINE would disable a reservation for ten
+minutes (dnsmasq, src/rfc2131.c, DHCPDECLINE; src/rfc3315.c, DHCP6DECLINE). The filter drops all DHCPv6
+messages, because dnsmasq receives DHCPv6 only through `dhcp6_proxy.py`.
 
-The filter is on the device inside the service's namespace. That device is not a port of Open vSwitch.
+The filter is attached to the interface inside dnsmasq's namespace, not to an Open vSwitch port.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from vswitchctl.drivers.netlink.ingress_filter import (
     set_filter,
 )
 
-# These are offsets in an Ethernet frame. The offsets are fixed because the filter drops packets with IP
-# options or extension headers.
+# The following constants are byte offsets of header fields in an Ethernet frame.
+# The offsets are fixed, because the filter drops packets with IP options or extension headers.
 SOURCE_MAC, ETHERTYPE = 6, 12
 IPV4_VERSION, IPV4_FRAGMENT, IPV4_PROTOCOL, IPV4_SOURCE, IPV4_PAYLOAD = 14, 20, 23, 26, 34
 IPV6_NEXT_HEADER, IPV6_SOURCE, IPV6_PAYLOAD = 20, 22, 54
@@ -88,8 +88,8 @@ def _check_ipv6() -> Iterator[Line]:
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_FRAGMENT, then="fragment6")
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop")
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, *ICMPV6_REQUESTS)
-    # ICMPv6 fragments are accepted so that large pings work. Linux ignores fragmented neighbour discovery
-    # messages (RFC 6980).
+    # ICMPv6 fragments are accepted so that large pings work.
+    # Linux ignores fragmented neighbour discovery messages (RFC 6980).
     yield "fragment6"
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, socket.IPPROTO_ICMPV6)
     yield "dns6"
@@ -118,24 +118,30 @@ def _check_ipv4() -> Iterator[Line]:
 
 
 def _check_dhcp_client() -> Iterator[Line]:
-    """Drop a DHCPv4 message that names another client, or whose reply would go to another address."""
+    """Yield BPF instructions that drop spoofed DHCPv4 messages.
+
+    A message is spoofed if chaddr differs from the source MAC address, or if the reply would not go to the
+    sender.
+    """
     yield from require(bpf.LOAD_HALF, HTYPE, 0x0106)  # The hardware address is a MAC address of 6 bytes.
     yield from _compare(bpf.LOAD_WORD, SOURCE_MAC, CHADDR, otherwise="drop")
     yield from _compare(bpf.LOAD_HALF, SOURCE_MAC + 4, CHADDR + 4, otherwise="drop")
     yield from require(bpf.LOAD_WORD, GIADDR, 0)
     yield from _compare(bpf.LOAD_WORD, IPV4_SOURCE, CIADDR, then="options")
     yield Instruction(bpf.IF_EQUAL, 0, then="options")
-    # A client may rebind from 0.0.0.0. dnsmasq acknowledges such a request only for the client's reservation.
+    # A DHCP client may rebind its lease with the source address 0.0.0.0.
+    # dnsmasq acknowledges a rebinding request only if the address is reserved for the client.
     yield from require(bpf.LOAD_WORD, IPV4_SOURCE, 0)
     yield from require(bpf.LOAD_HALF, OPTIONS, MESSAGE_TYPE << 8 | 1)
     yield from _accept_only(bpf.LOAD_BYTE, OPTIONS + 2, REQUEST)
 
 
 def _check_dhcp_type() -> Iterator[Line]:
-    """Find the first message type option, as dnsmasq does, and drop the message if it is a DECLINE.
+    """Yield BPF instructions that check the DHCP message type, in order to drop a DHCPDECLINE.
 
-    A message without that option is a BOOTP request. If a load is past the end of the frame, Linux ends the
-    program and accepts the frame. Such a frame has no message type either.
+    Like dnsmasq, the filter uses the first message type option. A message without that option is a BOOTP
+    request and is accepted. If the search reads past the end of the frame, the frame has no message type, and
+    Linux accepts the frame.
     """
     yield Instruction(bpf.LOAD_WORD, COOKIE)
     yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")
@@ -162,12 +168,12 @@ _VERDICTS: Final[tuple[Line, ...]] = (
     *("drop", Instruction(bpf.RETURN, TC_ACT_SHOT)),
 )
 
-# A conditional BPF jump can skip at most 255 instructions, so the program has two parts. Each part ends with
-# its own "accept" and "drop" labels.
+# The BPF program is assembled in two sections, because a conditional jump can skip at most 255 instructions.
+# Each section of the program ends with its own "accept" and "drop" labels.
 PROGRAM: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
-        # The DHCPv6 proxy in `dhcp6_proxy.py` reaches dnsmasq with looped-back multicast packets.
+        # Accept looped-back multicast packets, because the local DHCPv6 proxy uses them to reach dnsmasq.
         Instruction(bpf.IF_EQUAL, socket.PACKET_LOOPBACK, then="accept"),
         Instruction(bpf.LOAD_HALF, ETHERTYPE),
         Instruction(bpf.IF_EQUAL, ARP, then="accept"),
@@ -185,12 +191,15 @@ PROGRAM: Final = bpf.assemble(
 
 
 def has_request_filter(namespace: str) -> bool:
-    """Check in the kernel whether the service's device has the filter. Raises OSError."""
+    """Check whether the tc ingress filter is installed on dnsmasq's interface. Raises OSError."""
     return with_channel_in(namespace, lambda channel: has_program(channel, channel.index(DEVICE), PROGRAM))
 
 
 def install_request_filter(channel: Channel, index: int) -> None:
-    """Put the filter on the device with this index, unless the filter is there already. Raises OSError."""
+    """Install the tc ingress filter on an interface, unless it is already installed.
+
+    Raises OSError.
+    """
     if has_program(channel, index, PROGRAM):
         return
     with contextlib.suppress(FileExistsError):

@@ -1,4 +1,4 @@
-"""Reads the reservations from the files that `features/dhcp/compile_dnsmasq.py` generates."""
+"""Reads the DHCP reservations from the generated configuration files of dnsmasq."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _IPV6_ADDRESS: Final = re.compile(r"\[(.+?)\]")
 
 
 class Reservations:
-    """The IPv6 subnets and the reservations in the files of a dnsmasq."""
+    """The IPv6 subnets and DHCP reservations that are configured for one dnsmasq instance."""
 
     def __init__(self, directory: Path) -> None:
         self._files = directory / SETTINGS, directory / RESERVATIONS
@@ -38,6 +38,9 @@ class Reservations:
         return [group for group in groups if group]
 
     def is_outdated(self, mac: bytes, address: bytes) -> bool:
-        """Check whether a MAC address has a reservation that lacks this IPv4 address."""
+        """Check whether a DHCP client uses an IPv4 address that differs from its reservation.
+
+        Return False if the client's MAC address has no reservation.
+        """
         line = self._lines.get(mac.hex(":"))
         return line is not None and str(IPv4Address(address)) not in line.split(",")

@@ -21,7 +21,8 @@ from vswitchctl.drivers.netlink import classic_bpf as bpf
 
 LOG = logging.getLogger(__name__)
 
-# RFC 2131 and RFC 2132 define these numbers, and RFC 1542 section 2.1 defines the minimum length.
+# RFC 2131 and RFC 2132 define the DHCP client port and the message and option codes.
+# RFC 1542 section 2.1 defines the minimum length of a message.
 _CLIENT_PORT, _BOOTREPLY, _NAK, _SERVER_ID, _MIN_MESSAGE_BYTES = 68, 2, 6, 54, 300
 _IPV4_HEADER_BYTES: Final = 20
 _SIOCGIFADDR: Final = 0x8915
@@ -36,7 +37,7 @@ RENEWALS: Final = (
     bpf.Instruction(bpf.LOAD_WORD, frames.CIADDR),
     bpf.Instruction(bpf.IF_EQUAL, 0, then="drop"),
 )
-"""These BPF instructions select DHCPREQUEST messages from clients that already have an address."""
+"""A BPF filter that matches DHCPREQUEST messages from clients that already have an IP address."""
 
 
 async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -> None:

@@ -38,7 +38,10 @@ def open_writable_domain(domain: Domain) -> Iterator[Any]:
 
 
 def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
-    """Map each MAC address of a running domain to its IP addresses and the source that reported them."""
+    """Return the IP addresses of a running domain, keyed by MAC address.
+
+    Each entry also says where libvirt found the addresses: guest agent, DHCP lease or ARP table.
+    """
     by_mac: dict[str, Addresses] = {}
     for name, source in ADDRESS_SOURCES:
         if name == "agent" and not agent:
@@ -103,8 +106,8 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
         (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
         (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
     ):
-        # The live XML and the persistent XML are handled separately, because the NIC may be missing from
-        # either document or have a different <source> in each.
+        # Detach the NIC separately from the live XML and from the persistent XML.
+        # The NIC may be in only one XML document, or have a different <source> in each.
         element = xml.nic_detach_xml(handle.XMLDesc(inactive), mac) if flags & flag else ""
         if element:
             handle.detachDeviceFlags(element, flag)

@@ -73,23 +73,26 @@ class LibvirtState:
 
 
 def has_resumed(known: Domain | None, answer: Domain) -> bool:
-    """Return whether `answer` reports a running domain that was paused for an outgoing migration.
+    """Return whether a domain appears to run again after pausing for an outgoing migration.
 
-    A stale reply, requested before the pause, looks the same. The caller must therefore trust such a reply
-    only if no newer request for the domain is pending.
+    `known` is the cached state of the domain, and `answer` is libvirt's latest reply. A delayed reply from
+    before the pause also shows a running domain. Trust the result only if no newer read of the domain is
+    pending.
     """
     return known is not None and known.migration == "out" and answer.runs
 
 
 class Connection:
-    """A connection to one libvirt URI, which caches libvirt's state in the attribute `told`.
+    """A connection to one libvirt URI, with a thread that caches libvirt's domains and networks.
 
-    The connection's thread calls `on_change` after each change. The thread calls `on_leaving` as soon as a
-    domain pauses for an outgoing migration, and calls `on_change` after it has read that domain again.
+    The thread calls `on_change` after each update of the cache. If a domain pauses for an outgoing migration,
+    the thread calls `on_leaving` immediately, before reading the domain again.
 
-    `paused` maps the name and the UUID of a domain to the monotonic time and the downtime in ms of the
-    domain's last outgoing migration. `left` has the UUIDs of the domains that paused for an outgoing
-    migration and have not run on this host since.
+    Callers read these attributes:
+    - `told` is the cache.
+    - `paused` records each domain's last outgoing migration as (monotonic time, downtime in ms). Look up a
+      domain by name or UUID.
+    - `left` has the UUIDs of the domains that paused to migrate away and have not run here since.
     """
 
     def __init__(
@@ -146,7 +149,7 @@ class Connection:
         return connection.lookupByUUIDString(uuid)
 
     def look_again(self, uuids: Collection[str]) -> None:
-        """Schedule a read of the given domains, and of started domains that no event has announced yet."""
+        """Schedule a cache update for the given domains and for any newly started domains."""
         with self._wake:
             self._dirty.update(uuids)
             self._starting = True
@@ -168,8 +171,8 @@ class Connection:
     def _check_queued_domains(self) -> None:
         """Check the queued domains for incoming migrations, one domain at a time.
 
-        A check can block until the domain has started. libvirtd limits the concurrent requests of a client,
-        and the reader pool leaves room for only one more request.
+        A check can block until the domain has started. Checks cannot run in parallel, because libvirtd limits
+        a client's concurrent requests, and the threads that read domains may use all but one of them.
         """
         while True:
             with self._wake:
@@ -194,9 +197,10 @@ class Connection:
             self._mark(uuid)
 
     def refresh(self, timeout: float, uuids: Collection[str] | None = None) -> None:
-        """Read the domains in `uuids` again, and wait for the result. Without `uuids`, read everything.
+        """Reload the given domains from libvirt, and wait until the cache is updated.
 
-        libvirt sends no event for some changes, such as a new link state.
+        If `uuids` is None, reload all domains and networks. Reloading is necessary because libvirt sends no
+        event for some changes, such as a new link state.
         """
         with self._wake:
             self._refreshes += 1
@@ -228,10 +232,10 @@ class Connection:
             )
 
     def _life_event(self, _connection: Any, domain: Any, event: int, detail: int, _: Any) -> None:
-        """Handle a lifecycle event, and schedule a read of the domain.
+        """Handle a libvirt lifecycle event by scheduling a cache update for the domain.
 
-        A pause for an outgoing migration is recorded before that read, because the network cannot switch over
-        to the destination host until the pause is known.
+        If the domain has paused for an outgoing migration, record the pause immediately. The VM's traffic
+        cannot be redirected to the destination host until the pause is recorded.
         """
         uuid = domain.UUIDString()
         with self._wake:
@@ -319,8 +323,7 @@ class Connection:
             names = {domain.UUIDString(): domain.name() for domain in self._connection.listAllDomains()}
             self._publish(replace(self._read(names, names), networks=self._read_networks()), is_new=has_left)
             with self._wake:
-                # Forget domains that no longer exist, because their events may have been lost while
-                # disconnected.
+                # Forget deleted domains, whose events may have been missed while libvirt was disconnected.
                 self._asked.intersection_update(names)
                 self._coming.intersection_update(names)
         else:
@@ -386,16 +389,19 @@ class Connection:
             self._lost = ""
 
     def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
-        """Store a new libvirt state, and call `on_change` if the state has changed.
+        """Update the cache of libvirt's state, and call `on_change` if the state has changed.
 
-        `is_new` forces the call, for a change that was stored earlier but not yet reported.
+        If `is_new` is true, always call `on_change`, because an earlier update has not been reported yet.
         """
         if is_new or told != self.told:
             self.told = told
             self._on_change()
 
     def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
-        """Return the cached state, with the running domains in `leaving` marked as paused for migration."""
+        """Return the cached libvirt state with the given domains shown as paused for migration.
+
+        `leaving` has the UUIDs of the domains. Only running domains are changed.
+        """
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
             for uuid, domain in self.told.domains.items()
@@ -408,10 +414,10 @@ class Connection:
         )
 
     def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
-        """Read the domains in `uuids` from libvirt, and return the updated state.
+        """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        `there` maps the UUIDs of all existing domains to their names. Cached domains that `there` does not
-        list are dropped, unless `there` is None.
+        For a full reload, pass the names of all existing domains in `there`, keyed by UUID. Domains that no
+        longer exist are then removed from the copy.
         """
         cached = self.told.domains
         domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
@@ -432,8 +438,8 @@ class Connection:
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
         domain = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
-        # libvirt sends no event if a domain fails to start, so the check for an incoming migration is reset
-        # here.
+        # If the domain is no longer starting or migrating, forget whether it was migrating to this host.
+        # An event handler cannot clean up instead, because libvirt sends no event for a failed start.
         if domain is None or not (domain.starting or domain.migration):
             with self._wake:
                 self._asked.discard(uuid)
@@ -450,8 +456,8 @@ class Connection:
     def _read_networks(self) -> dict[str, LibvirtNetwork]:
         """Read libvirt's networks, or return the cached networks if libvirt cannot list them.
 
-        Such a failure must not prevent reading the domains. With libvirt's modular daemons, virtnetworkd
-        serves the networks, and a host without libvirt networks need not run virtnetworkd.
+        Domains must stay readable when networks are unavailable. For example, a host with modular libvirt
+        daemons need not run virtnetworkd if it has no libvirt networks.
         """
         try:
             return read_networks(self._connection, self.uri)

@@ -65,8 +65,7 @@ def is_incoming(domain: Any) -> bool:
         domain.jobInfo()
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_OPERATION_UNSUPPORTED:
-            # libvirt refuses the query for an incoming migration, because only the source host knows the
-            # progress.
+            # libvirt refuses jobInfo for an incoming migration, as only the source host knows the progress.
             return True
         raise
     return False
@@ -75,13 +74,12 @@ def is_incoming(domain: Any) -> bool:
 def read_domain(
     connection: Any, uri: str, uuid: str, former: Domain | None, coming: Collection[str] = ()
 ) -> Domain | None:
-    """Read the domain with the given UUID, or return None if the domain no longer exists.
+    """Read a domain from libvirt by UUID, or return None if the domain no longer exists.
 
-    `former` is the domain's last known state. `coming` has the UUIDs of the starting domains that are known
-    to be migrating to this host.
+    If libvirt cannot describe the domain, return the last known state (`former`), flagged as unreadable.
+    `coming` has the UUIDs of the domains that are known to be migrating to this host.
 
-    If libvirt cannot describe the domain, the result is the last known state with `unread` set. Raises
-    libvirtError only if the connection fails.
+    Raises libvirtError only if the connection fails.
     """
     domain: Any = call_if_exists(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
@@ -128,7 +126,7 @@ def _migration_direction(
     if (state, reason) != _MIGRATING:
         return "out" if (state, reason) in _POST_COPY_STATES else ""
     if former is not None and (former.runs or former.migration):
-        # The direction follows from the previous state, because QEMU is too busy with the migration to reply.
+        # Infer the migration's direction from the domain's previous state, because QEMU is too busy to reply.
         return former.migration or "out"
     return "in" if is_incoming(domain) else "out"
 
@@ -149,8 +147,8 @@ def _build_network(network: Any, uri: str) -> LibvirtNetwork:
     )  # fmt: skip
     if not is_ours(observed.uuid):
         return observed
-    # The MTU is read from the persistent XML. The live XML keeps the MTU with which the network started, and
-    # virNetworkUpdate cannot change that value.
+    # Read the network's MTU from the persistent XML, because the live XML shows the MTU at startup.
+    # virNetworkUpdate cannot change the MTU of a running network.
     try:
         definition = xml.network(network.XMLDesc(libvirt.VIR_NETWORK_XML_INACTIVE))
     except libvirt.libvirtError as error:

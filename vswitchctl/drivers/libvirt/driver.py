@@ -1,4 +1,4 @@
-"""The libvirt driver, which merges the cached state of all connections without waiting for libvirtd."""
+"""The libvirt driver, which serves domains and networks from a cache so that reads never block."""
 
 from __future__ import annotations
 
@@ -52,12 +52,12 @@ def _translate_errors(domain: Domain) -> Iterator[None]:
 class LibvirtDriver:
     """Tracks the domains and networks of libvirt URIs such as 'qemu:///system'.
 
-    The driver changes domains and networks only at a user's request. libvirtd may stop or restart at any
-    time. Meanwhile, `read` lists the URI in `silent` and returns the last known state.
+    The driver changes domains and networks only at a user's request. While libvirtd is down, `read` returns
+    the last known state and reports the URI as unreachable.
 
-    A thread of the driver calls `on_change` whenever the result of `read` changes. If a domain pauses for an
-    outgoing migration, the thread calls `on_leaving` first, so that the handover to the destination host does
-    not wait for other work.
+    A background thread calls `on_change` whenever the tracked state changes. If a domain pauses for an
+    outgoing migration, the thread calls `on_leaving` first, so that the VM's traffic can be redirected
+    without delay.
     """
 
     def __init__(
@@ -112,14 +112,14 @@ class LibvirtDriver:
     def ask_incoming(self, domain: Domain) -> None:
         """Check in the background whether a starting domain is migrating from another host.
 
-        `read` can then report the migration before libvirt announces it.
+        The check lets the driver detect an incoming migration before libvirt sends an event for it.
         """
         self._connection(domain).ask_incoming(domain.uuid)
 
     def refresh(self, uuids: AbstractSet[str] | None = None, timeout: float = REFRESH_TIMEOUT) -> None:
-        """Read the domains in `uuids` again, because some changes cause no event.
+        """Reload the given domains, because libvirt sends no event for some changes.
 
-        Without `uuids`, read everything. The call blocks for at most `timeout` seconds.
+        If `uuids` is None, reload all domains and networks. The call blocks for at most `timeout` seconds.
         """
         deadline = time.monotonic() + timeout
         for connection in self._connections:
@@ -159,7 +159,8 @@ class LibvirtDriver:
     def attach(self, name: str, mac: str, model: str, *, config: bool, checksums: bool, mtu: int) -> None:
         """Attach a NIC of type 'ethernet' to the domain with the given name or UUID.
 
-        `calls.attach` describes the arguments. Raises NotFound, UserError or Unreachable.
+        If `config` is true, the NIC is added to the persistent XML too. If `checksums` is true, the VM may
+        offload checksums to the host. Raises NotFound, UserError or Unreachable.
         """
         domain = calls.find_domain(self.read().domains, name)
         with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
@@ -211,8 +212,7 @@ class LibvirtDriver:
     def paused(self, name: str, since: float) -> int | None:
         """Return the downtime in ms of the domain's last outgoing migration, without blocking.
 
-        `since` is a value of `time.monotonic`. Return None if libvirt has reported no such migration since
-        that time.
+        Return None if no migration has finished after `since`, which is a `time.monotonic` timestamp.
         """
         records = (connection.paused.get(name) for connection in self._connections)
         return next((record[1] for record in records if record is not None and record[0] >= since), None)

@@ -1,4 +1,7 @@
-"""Check that the libvirt hooks are installed, which protect the host while the daemon is not running."""
+"""Check that vswitchctl's libvirt hook scripts are installed.
+
+The hooks protect the host while the daemon is not running.
+"""
 
 from __future__ import annotations
 

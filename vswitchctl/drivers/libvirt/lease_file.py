@@ -1,9 +1,9 @@
-"""Write the file from which libvirt reads the DHCP leases of one of our networks.
+"""Write libvirt's DHCP lease file, so that libvirt knows VM addresses on vswitchctl networks.
 
-libvirt has no API that adds a lease. It parses the file BRIDGE.status for each request, caches nothing, and
+libvirt has no API for adding a lease. It parses the file BRIDGE.status for each request, caches nothing, and
 deletes the file with the network (networkGetDHCPLeases and networkRemoveInactive in
-src/network/bridge_driver.c of libvirt 9.0 and 11.3). libvirt's own writer is a script of its dnsmasq, which
-never runs for our networks.
+src/network/bridge_driver.c of libvirt 9.0 and 11.3). Normally a script of libvirt's dnsmasq writes the file,
+but libvirt starts no dnsmasq for vswitchctl networks.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ def write_leases(network: LibvirtNetwork, leases: Sequence[Lease]) -> None:
     with suppress(FileNotFoundError):
         if file.read_bytes() == content:
             return
-    # The file must be readable by all users. libvirt's NSS module runs in the processes of any user, and
-    # fails if it cannot read every *.status file.
+    # The lease file must be world-readable, because libvirt's NSS module runs in the processes of any user.
+    # libvirt's NSS module fails if any *.status file is unreadable.
     with suppress(FileExistsError):
         DIRECTORY.mkdir()
         DIRECTORY.chmod(0o755)

@@ -15,11 +15,11 @@ PORTS: Final[tuple[tuple[int, Transport], ...]] = ((16514, "tls"), (16509, "tcp"
 """The TCP ports of libvirt's transports, in order of preference (src/remote/remote_driver.h)."""
 
 _LISTEN: Final = 1 << 10
-"""The bit mask that selects sockets in the state TCP_LISTEN (include/net/tcp_states.h)."""
+"""The bit mask for the socket state TCP_LISTEN (include/net/tcp_states.h)."""
 
 
 def transport() -> Transport:
-    """Return 'tls' or 'tcp' for a URI such as 'qemu+tls://', or '' if libvirt accepts no remote clients."""
+    """Return the transport on which libvirt accepts remote clients: 'tls', 'tcp', or '' for none."""
     listening = set(_listening_ports())
     return next((name for port, name in PORTS if port in listening), "")
 

@@ -1,4 +1,4 @@
-"""Check that libvirtd replies now. A connection's keepalive needs 20 seconds to notice a frozen daemon."""
+"""Probe libvirtd on demand, because keepalives need 20 seconds to detect that libvirtd hangs."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def _call(connection: Connection, result: Future[str]) -> None:
         )
         return
     try:
-        # getLibVersion is a high-priority call, so libvirtd replies even if its worker threads are busy
-        # (src/remote/remote_protocol.x).
+        # libvirtd replies to getLibVersion even if all its regular worker threads are busy.
+        # libvirt's src/remote/remote_protocol.x declares getLibVersion as a high-priority call.
         handle.getLibVersion()
     except libvirt.libvirtError as error:
         result.set_result(str(error))

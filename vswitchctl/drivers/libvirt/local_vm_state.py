@@ -34,17 +34,20 @@ REMEDIES: Final[Mapping[Belonging, str]] = {
 
 
 class LocalItem(NamedTuple):
-    """An item that a migration leaves on the source host. `what` describes the item in messages."""
+    """A resource of a VM, such as a local disk, that a migration leaves on the source host.
+
+    The field `what` is the description that the user sees.
+    """
 
     kind: Belonging
     what: str
 
 
 def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, ...]:
-    """Return the items of a domain that a migration would leave on the source host.
+    """Return the disks, devices and other VM resources that a migration would leave behind.
 
-    `there` returns a libvirt connection to the destination host. Raises UserError if the domain has snapshots
-    or a saved memory image, which always prevent a migration.
+    The callback `there` returns a libvirt connection to the destination host. Raises UserError if the domain
+    has snapshots or a saved memory image, which always prevent a migration.
     """
     if domain.snapshotNum():
         raise UserError(
@@ -83,7 +86,10 @@ def has_emulated_tpm(domain: Any) -> bool:
 def refuse_unaccepted_losses(
     name: str, belongings: tuple[LocalItem, ...], accepted: tuple[Belonging, ...]
 ) -> None:
-    """Raise UserError if the migration would leave behind an item whose kind is not in `accepted`."""
+    """Raise UserError if a migration would leave VM resources behind without the user's consent.
+
+    `accepted` lists the kinds of resources that the user agreed to leave behind, such as 'disks'.
+    """
     lost = [item for item in belongings if item.kind not in accepted]
     if not lost:
         return
@@ -181,7 +187,7 @@ def _disks(root: ET.Element, pools: _Pools) -> Iterator[LocalItem]:
 
 
 def _describe_local_source(source: ET.Element, pools: _Pools) -> Iterator[str]:
-    """Yield the location of a disk's source if the source is local to this host.
+    """Yield the path or description of a disk's storage, unless the storage is shared.
 
     A block device always counts as local, because the XML does not show whether the device is shared.
     """
@@ -199,7 +205,8 @@ def _describe_local_source(source: ET.Element, pools: _Pools) -> Iterator[str]:
 def _devices(root: ET.Element) -> Iterator[LocalItem]:
     """Yield the host devices that are passed through to the domain.
 
-    Another host has different devices at the same addresses.
+    Passthrough devices cannot migrate, because the destination host has different hardware at their
+    addresses.
     """
     for device in root.findall("./devices/hostdev"):
         yield LocalItem("devices", f"a host device of type {device.get('type', 'host')}")

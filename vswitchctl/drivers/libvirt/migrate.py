@@ -30,7 +30,7 @@ PROGRESS_SECONDS: Final = 0.25
 _FLAGS: Final = libvirt.VIR_MIGRATE_PEER2PEER | libvirt.VIR_MIGRATE_PERSIST_DEST
 
 _POST_COPY_REASONS: Final = (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
-"""The reasons with which libvirt pauses the source domain during a post-copy migration.
+"""The reason codes that libvirt reports for the paused source domain in a post-copy migration.
 
 The VM then runs on the destination host, while part of its memory is still on the source host.
 """
@@ -89,7 +89,7 @@ def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: s
     """Raise UserError if the destination host already has a different domain with the same name."""
     try:
         existing_domain = destination().lookupByName(name)
-    # The destination has no domain with this name, or the migration's own error already explains the failure.
+    # If the lookup fails, no name conflict is known, so the caller reports the original migration error.
     except libvirt.libvirtError:
         return
     if existing_domain.UUIDString() != uuid:
@@ -108,8 +108,7 @@ def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: s
 def undefine(domain: Any, name: str, belongings: tuple[LocalItem, ...]) -> list[str]:
     """Undefine the domain on this host without deleting its files, and return notes for the user."""
     flags = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM
-    # Without KEEP_TPM, libvirt deletes the TPM state even on storage that the destination host shares
-    # (qemuTPMEmulatorCleanupHost).
+    # Without KEEP_TPM, libvirt deletes the TPM state even from shared storage (qemuTPMEmulatorCleanupHost).
     if has_emulated_tpm(domain):
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
     if any(item.kind == "checkpoints" for item in belongings):
@@ -188,8 +187,8 @@ def _run_migration(
         raise Aborted("the migration was aborted", "the VM stays on the source host")
     if failure:
         raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
-    # The last polled downtime is only an estimate, so the final report omits it. The total defaults to the
-    # VM's memory size, because a short migration may finish between two polls.
+    # The final progress report omits the downtime, because the last polled value is only an estimate.
+    # If the migration finished between two polls, the VM's memory size is reported as the total to copy.
     final_values = {
         "phase": "done",
         "remaining": 0,
@@ -235,8 +234,7 @@ def _poll_progress(
     except libvirt.libvirtError:  # The migration has finished, or the domain no longer exists.
         return last
     seconds = time.monotonic() - began
-    # libvirt has no statistics before copying begins, or after the job ends while the migration call is still
-    # returning.
+    # libvirt has no migration statistics before memory copying begins or after the job has ended.
     if not stats.get("memory_total"):
         return last.model_copy(update={"seconds": seconds})
     return MigrationProgress(

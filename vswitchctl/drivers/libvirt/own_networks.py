@@ -1,8 +1,9 @@
-"""Define the libvirt networks through which domains refer to the networks of vswitchctl.
+"""Define placeholder libvirt networks, so that a domain's XML can name a vswitchctl network.
 
-Each libvirt network is an unconnected Linux bridge that libvirt creates at every start. The network is
-"isolated" and has no IP address, so libvirt starts no dnsmasq for it. The bridge ports are also isolated from
-each other, so a VM has no connectivity until the daemon connects the VM's TAP device to Open vSwitch.
+Each placeholder is an unconnected Linux bridge that libvirt creates at every start. The placeholder is
+"isolated" and has no IP address, so libvirt starts no dnsmasq for it. The bridge ports are isolated from each
+other, so a VM has no connectivity until the daemon connects the VM's TAP device to Open vSwitch.
+
 libvirt's "Network XML format" describes the XML elements.
 """
 

@@ -21,9 +21,10 @@ other call.
 """
 
 ANSWER_TIMEOUT: Final = scaled(1.0)
-"""`read` returns partial results if no libvirt call finishes for this many seconds.
+"""The pool stops waiting if no libvirt call finishes for this many seconds.
 
-The next `read` returns the late results. A key counts as slow if its last call exceeded this timeout.
+The caller then gets partial results, and receives the remaining results with a later read. A domain counts as
+slow if its last call exceeded this timeout.
 """
 
 MAX_SLOW_READERS: Final = MAX_READERS - 1
@@ -34,13 +35,17 @@ One thread thus stays available for the other domains, even if several QEMU proc
 
 
 class ReaderPool(Generic[T]):
-    """A thread pool that runs one libvirt call for each key, such as a domain's UUID.
+    """A thread pool that reads libvirt objects in parallel.
 
-    Only `close` is thread-safe. The process does not wait for the pool's threads when it exits.
+    A key, such as a domain's UUID, identifies each object. Only `close` is thread-safe. The process does not
+    wait for the pool's threads when it exits.
     """
 
     def __init__(self, name: str, call: Callable[[str], T], on_answer: Callable[[], None]) -> None:
-        """Start the pool's threads. A thread runs `call` for a key, and then runs `on_answer`."""
+        """Start the worker threads.
+
+        A worker runs `call` to read one libvirt object, and then runs `on_answer` to announce the result.
+        """
         self._call = call
         self._on_answer = on_answer
         self._changed = threading.Condition()
@@ -55,10 +60,11 @@ class ReaderPool(Generic[T]):
             threading.Thread(target=self._run, name=f"{name} {number}", daemon=True).start()
 
     def read(self, keys: Collection[str]) -> tuple[Mapping[str, T], frozenset[str]]:
-        """Start a call for each key, and return the finished results and the keys that are still pending.
+        """Read the libvirt objects with the given keys, such as domain UUIDs, in parallel.
 
-        The results include late results of earlier reads. If a call for a key is already running, a new call
-        starts after that call has finished. An exception from a call is raised here.
+        Return the available results and the keys that are still pending. The results include late replies to
+        earlier reads. If an object is already being read, it is read again afterwards. An exception in a
+        worker thread is raised in the caller's thread.
         """
         self._again.update(key for key in keys if key in self._under_way)
         pending = {self._begin(key) for key in keys if key not in self._under_way}
@@ -99,10 +105,10 @@ class ReaderPool(Generic[T]):
             self._on_answer()
 
     def _ended(self, key: str, slow: bool, began: float) -> None:
-        """Record whether a finished call was slow.
+        """Record whether a finished libvirt call was slow.
 
-        This method runs before the result is published, because the result can trigger the next call for the
-        same key.
+        Call this method before delivering the result, because the result can immediately trigger another read
+        of the same domain.
         """
         with self._changed:
             self._slow_calls -= slow
@@ -110,9 +116,9 @@ class ReaderPool(Generic[T]):
             self._changed.notify()
 
     def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:
-        """Wait for a queued call, and return the call and whether it comes from the queue of slow keys.
+        """Wait for the next queued libvirt call, or return None if the pool is closing.
 
-        Return None if the pool is closing.
+        Return the call together with a flag that is true if the call is expected to be slow.
         """
         with self._changed:
             while not self._closing:

@@ -29,7 +29,7 @@ MAX_INTERFACES: Final = 256
 MAX_VLANS: Final = 24
 """The parser reads at most this many VLAN tags of a NIC.
 
-The tags must fit into the alias of the NIC's TAP device (IFALIASZ, 256 bytes).
+vswitchctl stores the tags in the interface alias of the TAP device, which holds 256 bytes (IFALIASZ).
 """
 
 AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
@@ -111,10 +111,10 @@ def interfaces(text: str) -> Interfaces:
 
 
 def nic_detach_xml(text: str, mac: str) -> str:
-    """Return the <interface> XML for detaching the NIC with a MAC address, or '' if no NIC matches.
+    """Return the <interface> XML that libvirt needs to detach a NIC, or '' for an unknown MAC.
 
     libvirt requires the <source> element (virDomainNetDefParseXML). The elements <alias>, <target> and
-    <address> are removed, because libvirt would require them to match.
+    <address> are removed, because libvirt would refuse the request if they differed from the NIC's values.
     """
     for node in read(text).findall("./devices/interface"):
         if _get(node.find("mac"), "address").lower() == mac:
@@ -185,7 +185,7 @@ def _parse_number(text: str, digits: int = 6) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """The parsed XML of a libvirt network. The model class `LibvirtNetwork` describes the fields."""
+    """The settings that were parsed from the XML of a libvirt network."""
 
     bridge: str = ""
     forward: str = ""

@@ -26,8 +26,8 @@ def set_addresses(
     If `routed` is true, the kernel adds a connected route for each subnet (IFA_F_NOPREFIXROUTE is not set).
     """
     stale, new = present - wanted, wanted - present
-    # A device cannot have the same IPv6 address with two prefix lengths. If only the prefix length changes,
-    # the old address must be deleted first.
+    # A device cannot have the same IPv6 address with two prefix lengths.
+    # To change the prefix length of an IPv6 address, the old address must be deleted first.
     new_ips = {address.partition("/")[0] for address in new}
     delete_first = {address for address in stale if ":" in address and address.partition("/")[0] in new_ips}
     if stale:

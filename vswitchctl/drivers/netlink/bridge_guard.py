@@ -33,7 +33,7 @@ PLUGGED: Final = 0x76000003
 
 TABLE: Final = "vswitchctl"
 
-# These numbers are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
+# These constants are from linux/netfilter/nfnetlink.h, linux/netfilter.h and linux/netfilter_bridge.h.
 NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END = 0x10, 0x11
 NFPROTO_BRIDGE, NF_DROP = 7, 0
 NF_BR_PRE_ROUTING, NF_BR_POST_ROUTING = 0, 4
@@ -46,8 +46,8 @@ def create_guard_table() -> bool:
 
     Raises OSError, for example if the kernel does not support nftables for bridges.
     """
-    # Avoid rewriting the table. Each nftables change waits for an RCU grace period in the kernel, which would
-    # delay the start of VMs.
+    # Leave an existing nftables table unchanged, because rewriting it would delay the start of VMs.
+    # Each nftables change waits for an RCU grace period in the kernel.
     if is_guarded():
         return False
     _commit(
@@ -72,7 +72,10 @@ def is_guarded() -> bool:
 
 
 def _delete_table() -> list[bytes]:
-    """Return requests that create and then delete the table, because deleting a missing table is an error."""
+    """Return the requests that delete the nftables table, whether or not the table exists.
+
+    The first request creates the table, because deleting a missing table is an error.
+    """
     return [_table_request(nft.NFT_MSG_NEWTABLE), _table_request(nft.NFT_MSG_DELTABLE)]
 
 
@@ -92,7 +95,10 @@ def _add_chain(name: str, hook: int) -> bytes:
 
 
 def _add_drop_rule(chain: str, group_key: int) -> bytes:
-    """Return the request for a rule that drops frames from or to the device group PLUGGED."""
+    """Return the request for an nftables rule that isolates TAP devices from Linux bridges.
+
+    The rule drops frames from or to the TAP devices that are attached to Open vSwitch.
+    """
     group = nested(NFTA_DATA_VALUE=PLUGGED.to_bytes(4, sys.byteorder))
     expressions = [
         genex("meta", {"dreg": nft.Regs.NFT_REG_1, "key": group_key}),

@@ -23,9 +23,10 @@ libvirt removes the port from this VLAN if it configures other VLANs.
 
 
 def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
-    """Yield the requests that restore a bridge port's settings, each with a label for error messages.
+    """Yield the netlink requests that restore the isolation and VLANs of a Linux bridge port.
 
-    `words` holds the settings in the text format that the function `port_vlans` parses.
+    The argument `words` has the saved settings, separated by spaces. Each request comes with a label for
+    error messages, such as 'VLAN 10'.
     """
     if ISOLATED in words.split():
         yield (

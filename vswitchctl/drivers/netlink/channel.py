@@ -49,12 +49,13 @@ def _open_socket(groups: int, protocol: int) -> socket.socket:
 
 
 class Channel:
-    """Holds two netlink sockets of a network namespace: a request socket and an event socket.
+    """A netlink connection to a network namespace, with a request socket and an event socket.
 
-    A channel belongs to the namespace of the thread that creates it. The class is not thread-safe.
+    The sockets are opened in the calling thread's namespace. The class is not thread-safe.
 
-    `nsid` is the ID that the driver's namespace has assigned to this namespace, or None. `identity`
-    distinguishes this namespace from a later namespace with the same name.
+    Two attributes identify the namespace:
+    - `nsid` is its ID as seen from the root namespace, or None.
+    - `identity` is its inode number and ctime, which reveal if the namespace has been recreated.
     """
 
     nsid: int | None = None
@@ -71,16 +72,16 @@ class Channel:
 
     @classmethod
     def inside(cls, descriptor: int) -> Channel:
-        """Enter the namespace that a file descriptor refers to, and open a channel there.
+        """Enter the network namespace that a file descriptor refers to, and open netlink sockets there.
 
-        The calling thread stays in that namespace, so call this method through `run_in_thread`. Raises
+        The calling thread stays in the namespace, so use a temporary thread (`run_in_thread`). Raises
         OSError.
         """
         setns(descriptor)
         return cls(EVENTS)
 
     def subscribe(self) -> None:
-        """Start receiving events on a channel that was opened without a subscription.
+        """Subscribe to the netlink events for the namespace's links, addresses and routes.
 
         Earlier events are not delivered, so read the state of the namespace after this call.
         """

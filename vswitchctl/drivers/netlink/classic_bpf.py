@@ -38,7 +38,7 @@ class Instruction(NamedTuple):
 
 
 Line = Instruction | str
-"""A line of a program is an instruction, or the label of the next instruction."""
+"""One line of a BPF program: either an instruction, or a string that serves as a jump label."""
 
 
 def assemble(lines: Iterable[Line]) -> bytes:

@@ -32,7 +32,10 @@ from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
 
 DEFAULT_ROUTE_PROBES: Final = ("240.0.0.1", "3fff::1")
-"""Only a default route matches these reserved addresses (class E in RFC 1112 section 4, and RFC 9637)."""
+"""Reserved IP addresses that are looked up to find the host's default routes.
+
+Only a default route matches the addresses (class E in RFC 1112 section 4, and RFC 9637).
+"""
 
 UPPER_DEVICE_KINDS: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
 """Devices of these kinds are stacked on a parent device, and report the parent's index as IFLA_LINK."""
@@ -41,7 +44,10 @@ _VLAN_ID: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_VLAN_ID")
 
 
 def device_uses(channel: Channel, names: Collection[str]) -> dict[str, DeviceUse]:
-    """Return how the host uses each of the named devices that exists. Raises ApplyError."""
+    """Return the addresses, default route, master and upper devices of each named device.
+
+    Devices that do not exist are omitted. Raises ApplyError.
+    """
     indexes = {name: _find_index(channel, name) for name in names}
     # A host can have thousands of links and addresses, so these dumps use vswitchctl's own fast parser.
     links, vlans = {}, {}
@@ -94,7 +100,7 @@ def _global_addresses(addresses: Iterable[Address], index: int) -> tuple[str, ..
 
 
 def _output_devices(channel: Channel, address: str) -> Iterator[int]:
-    """Yield the index of each output device of the route to an address, if there is a route."""
+    """Look up the route to an IP address, and yield the ifindex of each outgoing interface."""
     destination = ip_address(address)
     family = socket.AF_INET if destination.version == 4 else socket.AF_INET6
     # With RTM_F_FIB_MATCH, the kernel returns the route with all its next hops instead of choosing one.

@@ -40,9 +40,9 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
-"""These are the epoll source names of the namespace directory, the mount table and the wake-up pipe.
+"""The labels for epoll events from /run/netns, from the mount table and from the wake-up pipe.
 
-Each name contains a slash, so it cannot collide with the name of a namespace.
+All remaining events are labelled with a namespace's name, so the slash prevents a collision.
 """
 
 NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
@@ -52,9 +52,10 @@ NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
 LINK_EVENTS = (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK)
 
 MAX_SINGLE_LINK_READS = 64
-"""If more devices than this have changed, the driver dumps all devices instead of reading each device.
+"""The maximum number of changed devices that the driver reads from the kernel individually.
 
-Each single read is a system call, and this many reads cost as much as a dump of hundreds of devices.
+Above this limit, the driver dumps all devices. Each individual read is a system call, and 64 reads cost as
+much as a dump of hundreds of devices.
 """
 
 NAMESPACE_DELETION_TIMEOUT = scaled(0.3)
@@ -64,16 +65,16 @@ BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon w
 
 
 class NetlinkDriver:
-    """Reads and changes named network namespaces, and the devices in the driver's own namespace.
+    """Reads and changes the host's network devices and named network namespaces through netlink.
 
-    The driver owns a namespace if the namespace has an ownership mark on its loopback device and an ID (nsid)
-    in the driver's namespace. The ID is needed because daemons in other namespaces share /run/netns. Each
-    device of the driver has a separate ownership mark. New objects are marked early, so even a crash cannot
-    make them look like objects of another program.
+    The driver recognizes its devices by an ownership tag in the interface alias. For a namespace, the tag is
+    on the loopback device. A managed namespace must also have an ID (nsid) in the daemon's namespace, because
+    several daemons may share /run/netns. New objects are tagged early, so they remain recognizable after a
+    crash.
 
-    `read` queries only the namespaces that have had an event. A thread of the driver calls `on_change` after
-    each event, except for events between an `apply` and the following `read`. The callback must not do any
-    I/O. The class is thread-safe.
+    The state of a namespace is cached until a kernel event arrives. A background thread then calls
+    `on_change`, which must not do any I/O. Events between an `apply` and the next `read` cause no callback.
+    The class is thread-safe.
     """
 
     def __init__(self, on_change: Callable[[], None] | None = None) -> None:
@@ -125,14 +126,13 @@ class NetlinkDriver:
     def read(self) -> ObservedNetlink:
         """Return the current state of the kernel's namespaces and devices. Raises ApplyError.
 
-        If nothing has changed, the result is the same object as in the previous call. A veth pair is listed
-        as `broken` if one of its interfaces is missing, is down or has no ownership mark.
+        If nothing has changed, the result is the same object as in the previous call. A veth pair is reported
+        as broken if either interface is missing, is down or lacks vswitchctl's tag in its alias.
         """
         with self._lock:
             self._consume_events()
             if self._news:
-                # This call has consumed the pending events, so wake the event thread to make it call
-                # `on_change`.
+                # Wake the event thread to call `on_change`, because this read has consumed its events.
                 self._wake()
             if self._dirty or self._dirty_links or self._outdated or self._observed is None:
                 self._refresh()
@@ -143,11 +143,11 @@ class NetlinkDriver:
     def apply(
         self, changes: Sequence[Change], progress: Callable[[int], None] | None = None
     ) -> list[Failure]:
-        """Apply changes to the objects that vswitchctl manages, and return the failures.
+        """Create, update or delete network devices and namespaces, and return the failed changes.
 
-        One call must contain either only removals, or only additions and updates. Objects that are already
-        correct are kept, and conflicting objects of vswitchctl are deleted. The callback `progress` receives
-        the number of changes completed since its previous call.
+        Do not mix deletions with creations or updates in one call. Devices that are already correct are kept.
+        If a device of vswitchctl conflicts with a change, the device is deleted. The callback `progress`
+        receives the number of newly completed changes.
 
         Raises ApplyError if the kernel does not reply. Some changes may have been applied in that case, so
         the caller must read the state again.
@@ -172,19 +172,28 @@ class NetlinkDriver:
             return [*postponed, *work.failures()]
 
     def repair_filters(self, foreign: ForeignDevices) -> Repair:
-        """Give each device the filter that protects the host's IP stack. Raises ApplyError."""
+        """Repair the tc ingress filters that keep VM traffic away from the host's IP stack.
+
+        Raises ApplyError.
+        """
         with self._lock:
             self.read()
             return self._filters.repair(self._host.contents[ROOT], foreign, self.read)
 
     def read_protections(self, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
-        """Read from the kernel whether each device has the filter that it needs. Raises ApplyError."""
+        """Report for each device whether its tc ingress filter protects the host's IP stack.
+
+        The filters are read from the kernel. Raises ApplyError.
+        """
         with self._lock:
             self.read()
             return self._filters.report(self._host.contents[ROOT], foreign)
 
     def seal_kernel_ports(self) -> None:
-        """Add filters to our ports before the kernel datapath is deleted. Raises ApplyError."""
+        """Add tc drop filters to vswitchctl's ports before the OVS kernel datapath is deleted.
+
+        Without the datapath, frames from the ports would reach the host's IP stack. Raises ApplyError.
+        """
         with self._lock:
             self.read()
             self._filters.seal_kernel_ports(self._host.contents[ROOT])
@@ -192,7 +201,7 @@ class NetlinkDriver:
     def ingress_filtered(self) -> frozenset[str]:
         """Return the devices in the root namespace that have an ingress qdisc ('ingress' or 'clsact').
 
-        A device is left out if our own filter is its only ingress filter. Raises ApplyError.
+        A device is omitted if its only ingress filter belongs to vswitchctl. Raises ApplyError.
         """
         with self._lock:
             self.read()
@@ -210,7 +219,10 @@ class NetlinkDriver:
         return filters.ours is not None and not filters.others
 
     def uses(self, names: Collection[str]) -> dict[str, DeviceUse]:
-        """Read how the host itself uses the named devices, bypassing the cache. Raises ApplyError."""
+        """Read the addresses, default route, master and upper devices of each named device.
+
+        The result shows whether the host is using a device, and is never cached. Raises ApplyError.
+        """
         with self._lock:
             return device_uses(self._host.channels[ROOT], names)
 
@@ -258,13 +270,13 @@ class NetlinkDriver:
             return
 
     def _consume_events(self, ready: Collection[str] = ()) -> None:
-        """Consume the queued events, and mark the affected parts of the cache as dirty.
+        """Read the queued kernel events, and invalidate the affected cache entries.
 
-        An event does not trigger `on_change` if its part of the cache is already dirty.
+        An event does not trigger `on_change` if its cache entry is already invalid.
 
-        `ready` names the sources that woke the event thread. They must be passed in because the mount table
-        reports a change only once per file descriptor. `read` polls the mount table through a second
-        descriptor, because `read` may run before the event thread gets the lock.
+        The event thread passes its epoll result as `ready`, because the mount table reports a change only
+        once per file descriptor. A second descriptor lets `read` detect the same change before the event
+        thread gets the lock.
         """
         changed = {MOUNTS} if self._mounts_read.changed() else set()
         for name in self._watch.ready(0) | changed | set(ready):
@@ -309,9 +321,9 @@ class NetlinkDriver:
         self._dirty.add(name)
 
     def _invalidate_changed(self, changes: Sequence[Change], namespaces: set[str]) -> None:
-        """Invalidate the parts of the cache that `apply` has changed.
+        """Invalidate the cached state of the namespaces that the driver has just modified.
 
-        If all changes concern TAP devices, only those devices are invalidated, not whole namespaces.
+        If only TAP devices were modified, invalidate only those devices.
         """
         links = self._host.contents[ROOT].links
         if all(change.kind is Kind.TAP and change.key in links for change in changes):
@@ -374,10 +386,10 @@ class NetlinkDriver:
         return [change for change in changes if change.key not in being_deleted], failures
 
     def _recheck_ownership(self, changes: Sequence[Change]) -> None:
-        """Make the next read check again whether vswitchctl owns the namespaces in `changes`.
+        """Make the next read check again whether the namespaces in `changes` belong to vswitchctl.
 
-        The driver does not watch the namespaces of other programs, so it gets no event if such a namespace
-        regains the ownership mark.
+        The driver stops monitoring a namespace that loses vswitchctl's ownership tag, so it receives no event
+        if the tag is restored.
         """
         for change in changes:
             if change.kind is Kind.NAMESPACE and self._foreign.pop(str(change.key), None) is not None:
@@ -432,7 +444,10 @@ class NetlinkDriver:
         self._host.names[name] = None
 
     def _find_namespaces(self) -> set[str]:
-        """Update the open channels to match /run/netns, and return the names of the new namespaces."""
+        """Scan /run/netns, and return the names of the new network namespaces.
+
+        Netlink sockets are opened for new namespaces and closed for deleted namespaces.
+        """
         named = kernel.named_namespaces()
         channels = self._host.channels
         for name in channels.keys() - {ROOT}:
@@ -457,7 +472,7 @@ class NetlinkDriver:
         return set(new)
 
     def _open(self, new: dict[str, tuple[int, int]]) -> None:
-        """Open a channel to each new namespace.
+        """Open netlink sockets in each newly discovered network namespace.
 
         Call this method in a separate thread, because setns(2) changes the namespace of the calling thread.
         """
@@ -476,9 +491,9 @@ class NetlinkDriver:
             self._register(name)
 
     def _enter(self, name: str) -> Channel | None:
-        """Enter a named namespace and open a channel there. Raises OSError.
+        """Enter a named network namespace, and open netlink sockets there. Raises OSError.
 
-        Return None if the driver's namespace has not assigned an ID (nsid) to that namespace.
+        Return None if the namespace has no ID (nsid), which means that this daemon does not manage it.
         """
         descriptor = open_namespace(name)
         try:

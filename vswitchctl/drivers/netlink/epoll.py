@@ -41,7 +41,10 @@ class Mounts:
 
 
 class Watch:
-    """Waits for events on named file descriptors. Its methods may be called while another thread waits."""
+    """An epoll wrapper that identifies each file descriptor by a name.
+
+    The methods may be called while another thread is waiting for events.
+    """
 
     def __init__(self) -> None:
         self._epoll = select.epoll()

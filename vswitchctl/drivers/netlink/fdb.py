@@ -15,9 +15,9 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 
 
 def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
-    """Return the port of each learned MAC address, grouped by Linux bridge.
+    """Return the MAC address table of each Linux bridge as {bridge: {MAC address: port}}.
 
-    Addresses on the ports in `owned` are omitted.
+    Only learned addresses are included. The argument `owned` lists the ports to skip.
     """
     return call_iproute(lambda iproute: _read_learned(iproute, owned))
 
@@ -28,7 +28,7 @@ def _read_learned(iproute: IPRoute, owned: Collection[str]) -> Mapping[str, Mapp
     for entry in iproute.get_neighbours(family=socket.AF_BRIDGE):
         bridge, mac = names.get(entry.get_attr("NDA_MASTER")), entry.get_attr("NDA_LLADDR")
         port = names.get(entry["ifindex"], "")
-        # Permanent entries are the ports' own addresses.
+        # Skip permanent FDB entries, which are the MAC addresses of the bridge ports themselves.
         if bridge and mac and port not in owned and not entry["state"] & NUD_PERMANENT:
             macs[bridge][mac.lower()] = port
     return macs

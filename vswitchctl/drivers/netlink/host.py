@@ -1,4 +1,4 @@
-"""Hold the netlink driver's state: its open sockets, its cache and the owners of namespaces."""
+"""Data classes for the netlink driver's open sockets and its cache of each network namespace."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from vswitchctl.model.state.resources import ROOT, Owner, RouteSpec, VethEnd, pa
 class Contents:
     """Holds the cached devices, addresses and routes of one network namespace.
 
-    - `links` maps each device name to the device.
-    - `addresses` maps an ifindex to the addresses that vswitchctl has added.
-    - `nsid` is the ID that the driver's namespace has assigned to this namespace.
-    - `unchecksummed` holds the ifindexes of vswitchctl's veth interfaces without TX checksum offload.
-    - `forwarding` is true if the namespace forwards IPv4 and IPv6. The setting is read only if vswitchctl has
-      a TUN device in the namespace.
-    - `but_taps` is a cache token. It remains the same object as long as only TAP devices are read again.
-    - `everyones` maps an ifindex to all global addresses, and `given` to the global addresses that vswitchctl
-      has added. Both fields are filled only for the root namespace.
+    - `addresses` has the IP addresses that vswitchctl added, by ifindex.
+    - `nsid` is the namespace's ID as seen from the root namespace.
+    - `unchecksummed` has the ifindexes of vswitchctl's veth interfaces without TX checksum offload.
+    - `forwarding` is true if IP forwarding is on. It is read only if vswitchctl has a TUN device here.
+    - `but_taps` is a cache version, which stays the same if only TAP devices are reloaded.
+
+    Two fields are filled only for the root namespace:
+    - `everyones` has all global IP addresses, by ifindex.
+    - `given` has the global IP addresses that vswitchctl added, by ifindex.
     """
 
     links: dict[str, Link] = field(default_factory=dict)
@@ -41,7 +41,10 @@ class Contents:
 
     @property
     def owner(self) -> Owner | None:
-        """Return the owner of the namespace, which is stored in the alias of the loopback device."""
+        """Return the topology object, such as a node, for which the namespace was created.
+
+        The object's name is stored in the alias of the loopback device.
+        """
         loopback = self.by_index.get(LO_INDEX)
         return parse_alias(loopback.alias) if loopback is not None else None
 
@@ -50,9 +53,9 @@ class Contents:
         return LO_INDEX in self.by_index and self.by_index[LO_INDEX].up
 
     def end(self, namespace: str, link: Link) -> VethEnd:
-        """Convert a veth interface to a `VethEnd`.
+        """Return the current settings of a veth interface, such as its MTU, bridge and addresses.
 
-        In the root namespace the MAC address is omitted, because the kernel chooses it there.
+        In the root namespace, the MAC address is omitted because the kernel chooses it.
         """
         master = self.by_index.get(link.master)
         return VethEnd(
@@ -70,14 +73,14 @@ class Contents:
 
 @dataclass(slots=True)
 class HostNamespaces:
-    """Holds the state of the root namespace and of the named namespaces that vswitchctl manages.
+    """Holds the netlink sockets and cached state of each network namespace that vswitchctl uses.
 
-    The root namespace is the namespace in which the driver runs. Its name is the empty string.
+    The daemon's own (root) namespace has the empty string as its name.
 
-    `names` holds the other entries of /run/netns. The value is None for a namespace of another program. The
-    value is an owner if a crash left a file of vswitchctl without a mounted namespace.
+    `names` lists the files in /run/netns for which no socket is open. Another program's namespace maps to
+    None. A file left over from a crash maps to the topology object for which the file was created.
 
-    `dropped` holds the deleted namespaces whose channels must still be closed.
+    `dropped` lists the deleted namespaces whose sockets must still be closed.
     """
 
     channels: dict[str, Channel] = field(default_factory=dict)
@@ -92,14 +95,17 @@ class HostNamespaces:
         return contents.links.get(name) if contents is not None else None
 
     def mark(self, owner: Owner) -> str:
-        """Return the ownership mark that is written into a namespace's file under /run/netns.
+        """Return the text that identifies a file in /run/netns as created by this daemon.
 
-        The mark consists of the owner and the inode number of the host's root namespace.
+        The text names a topology object, such as a node, followed by the root namespace's inode number.
         """
         return f"{owner.alias} {self.inode}"
 
     def marked(self, name: str) -> Owner | None:
-        """Return the owner of an unmounted file in /run/netns, or None if this host did not create it."""
+        """Return the topology object for which a leftover file in /run/netns was created.
+
+        No namespace may be mounted on the file. Return None if this host's daemon did not create the file.
+        """
         alias, _, inode = kernel.read_mark(name).rpartition(" ")
         return parse_alias(alias) if inode == str(self.inode) else None
 

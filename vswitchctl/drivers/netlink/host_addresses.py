@@ -79,10 +79,10 @@ def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
 def restore_host_addresses(
     work: Work, doomed: Mapping[LocatedLink, Change | None]
 ) -> dict[LocatedLink, Change | None]:
-    """Move the host's addresses and routes back to the uplink NICs before their host ports are deleted.
+    """Move the host's addresses and routes from bridge ports back to the uplink NICs.
 
-    `doomed` has the devices that are about to be deleted. Return the devices that are safe to delete, which
-    excludes any port whose addresses could not be moved.
+    Call this function before deleting devices, and pass those devices as `doomed`. Return the devices that
+    are safe to delete. A port is not safe to delete if its addresses could not be moved.
     """
     root_devices = work.host.contents[ROOT]
     deleted_indexes = {
@@ -155,7 +155,10 @@ def _delete_address(address: ifaddrmsg) -> bytes:
 
 
 def _copy_address(address: ifaddrmsg, source: Link, target: Link) -> bytes:
-    """Return the request that adds an address to the target with its lifetime, label, metric and protocol."""
+    """Return the netlink request that copies an IP address to another device.
+
+    The address's lifetime, label, metric and protocol are copied too.
+    """
     values = {name: value for name, value in address["attrs"] if name in IFA}
     values["IFA_FLAGS"] = values.get("IFA_FLAGS", address["flags"]) & COPIED_ADDRESS_FLAGS
     if address["family"] == socket.AF_INET6:
@@ -217,8 +220,9 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
     )
     multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
     if head[0] == socket.AF_INET6:
-        # The hops of an IPv6 route are added and deleted one by one (ip6_route_multipath_add and _del in
-        # net/ipv6/route.c). Hops on other devices must stay, including those that an interrupted move added.
+        # Linux adds and deletes IPv6 next hops singly (ip6_route_multipath_add and _del in net/ipv6/route.c).
+        # List only the source device's next hops, so that the route's remaining next hops are not affected.
+        # Next hops that an interrupted attempt has already copied to the target device must be preserved.
         hops = _hops(bytes(multipath))
         multipath = bytearray().join(
             multipath[offset : offset + length] for offset, index, length in hops if index == source.index

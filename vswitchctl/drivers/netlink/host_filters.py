@@ -50,11 +50,11 @@ class HostFilters:
         self._last_verified = None
 
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
-        """Add filters to devices before the devices are set up or leave a bridge. Raises ApplyError.
+        """Add tc ingress filters to devices that are about to come up or leave a bridge.
 
-        The keys of `filters` are device indexes. If a device already has the filter that drops every frame,
-        that filter stays, because the device is not in its new bridge yet. If the kernel refuses a filter,
-        the next `repair` reports the error.
+        `filters` maps each ifindex to the desired filter. An existing drop-all filter is kept, because the
+        device has not joined its new bridge yet. If the kernel refuses a filter, the next `repair` reports
+        the error. Raises ApplyError.
         """
         self._set(
             {
@@ -65,24 +65,27 @@ class HostFilters:
         )
 
     def drop_ingress_qdisc(self, index: int) -> None:
-        """Delete a qdisc of the kind `ingress`, which Open vSwitch would delete together with our filter."""
+        """Delete a device's `ingress` qdisc, so that a `clsact` qdisc can replace it.
+
+        Open vSwitch would delete an `ingress` qdisc, and vswitchctl's tc filter would be lost with the qdisc.
+        """
         self.forget(index)
         self._channel.run([ingress_filter.delete_qdisc(index, "ingress")])
 
     def seal_kernel_ports(self, root: Contents) -> None:
-        """Add a drop filter to each of our ports before the kernel datapath is deleted.
+        """Add tc drop filters to vswitchctl's ports before the OVS kernel datapath is deleted.
 
-        The next `repair` deletes the filter from each device that has rejoined the datapath. Raises
-        ApplyError.
+        Without the datapath, frames from the ports would reach the host's IP stack. After a port has rejoined
+        the datapath, the next `repair` deletes its filter. Raises ApplyError.
         """
         needs = self._needs(root, ForeignDevices(), self._filters)
         self.prepare({need.link.index: HostFilter.ALL for need in needs if need.owner and need.kind is None})
 
     def repair(self, root: Contents, foreign: ForeignDevices, take_events: Callable[[], object]) -> Repair:
-        """Give every device the filter that it needs, and delete unneeded filters. Raises ApplyError.
+        """Add the missing tc ingress filters, and delete the unneeded filters. Raises ApplyError.
 
-        The function `take_events` consumes the kernel's events. It is called after the changes and before the
-        devices are read again, so that our own changes do not cause another reconcile pass.
+        Before verifying the result, the method calls `take_events` to consume the netlink events that the
+        repair has caused. Otherwise those events would trigger another reconciliation.
         """
         if (
             self._last_verified is not None
@@ -102,7 +105,10 @@ class HostFilters:
         return self._verify_repair(wrong, lacking, errors)
 
     def report(self, root: Contents, foreign: ForeignDevices) -> tuple[DeviceProtection, ...]:
-        """Return the state of each device that receives frames from endpoints, without using the cache."""
+        """Report whether each device that receives tenant traffic has the correct tc filter.
+
+        The filters are read from the kernel, not from the cache.
+        """
         filters_of = cache(partial(read_filters, self._channel))
         return tuple(
             DeviceProtection(
@@ -126,7 +132,7 @@ class HostFilters:
     def _verify_repair(
         self, wrong: Sequence[NeededFilter], lacking: set[int], errors: Mapping[int, OSError]
     ) -> Repair:
-        """Read the changed devices back, and sort them into repaired and failed devices."""
+        """Read the tc filters again after a repair, and report the added filters and the failures."""
         added, failed = list[DeviceProtection](), list[DeviceProtection]()
         for need in wrong:
             index, error = need.link.index, errors.get(need.link.index)
@@ -142,11 +148,11 @@ class HostFilters:
         return Repair(tuple(added), tuple(failed))
 
     def _set(self, filters: Mapping[int, HostFilter]) -> dict[int, OSError]:
-        """Add or replace filters, and return the errors by device index.
+        """Add or replace tc filters, and return the errors by ifindex.
 
-        All qdiscs are added first. The first filter of a qdisc waits for an RCU grace period that began when
-        the qdisc was created (mini_qdisc_pair_swap in net/sched/sch_generic.c), so the devices share one
-        wait.
+        For speed, all qdiscs are added before any filter. A new qdisc accepts its first filter only after an
+        RCU grace period (mini_qdisc_pair_swap in net/sched/sch_generic.c), and this order lets the waits
+        overlap.
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
         errors = self._run(
@@ -156,7 +162,10 @@ class HostFilters:
         return {index: causes.get(index, error) for index, error in errors.items()}
 
     def _delete(self, indexes: Iterable[int]) -> dict[int, OSError]:
-        """Delete our filters, and the qdiscs that have no other filter. Return the errors by device index."""
+        """Delete vswitchctl's tc filter from the given devices, and return the errors by ifindex.
+
+        A device's clsact qdisc is deleted too if no filters remain.
+        """
         shared = {
             index: self._filters(index).others or ingress_filter.has_egress_filters(self._channel, index)
             for index in indexes
@@ -175,7 +184,10 @@ class HostFilters:
 
 
 def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> tuple[str, bool]:
-    """Return what is wrong with the filters of a device, and whether frames can reach the host."""
+    """Compare a device's tc ingress filters with the filter that the device needs.
+
+    Return an error message (empty if correct), and whether frames can reach the host's IP stack.
+    """
     name = need.link.name
     if filters.ours is need.kind:
         return (PRECEDED.format(name), True) if filters.preceded else ("", False)

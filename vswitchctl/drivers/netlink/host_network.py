@@ -1,4 +1,4 @@
-"""Read the host's devices, IPv4 routes and neighbours. Unlike a `Channel`, this needs no privileges."""
+"""Read the host's network devices, IPv4 routes and neighbours without root privileges."""
 
 from __future__ import annotations
 

@@ -30,23 +30,26 @@ from vswitchctl.drivers.netlink.parse import attributes
 from vswitchctl.model.state.host_protection import HostFilter
 
 PRIORITY, HANDLE = 1, 0x76
-"""Our tc filter has this priority and this handle. The handle identifies the filter as ours."""
+"""The priority and handle of vswitchctl's tc filter. vswitchctl finds its filter by the handle."""
 
 QDISC_HANDLE, INGRESS_HOOK, EGRESS_HOOK = 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
-"""These handles are defined in linux/pkt_sched.h. A qdisc of the kind `ingress` accepts INGRESS_HOOK, too."""
+"""The tc handles of the clsact qdisc and of its ingress and egress hooks (linux/pkt_sched.h).
+
+The handle of the ingress hook also works with an `ingress` qdisc.
+"""
 
 TCA_KIND, TCA_OPTIONS, TCA_CHAIN = 1, 2, 11
 TCA_BPF_OPS_LEN, TCA_BPF_OPS, TCA_BPF_FLAGS, TCA_BPF_FLAG_ACT_DIRECT = 4, 5, 8, 1
 TC_ACT_OK, TC_ACT_SHOT, TC_ACT_UNSPEC = 0, 2, 0xFFFFFFFF
-"""These numbers are defined in linux/rtnetlink.h and linux/pkt_cls.h."""
+"""The tc attribute types and action codes from linux/rtnetlink.h and linux/pkt_cls.h."""
 
 ETH_P_ALL: Final = 3
 
 PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     HostFilter.ALL: bpf.assemble([Instruction(bpf.RETURN, TC_ACT_SHOT)]),
-    # A bridge passes frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f to the host on the port that received
-    # them, even if they contain IP (br_handle_frame in net/bridge/br_input.c). A bridge without STP forwards
-    # frames for 01:80:c2:00:00:00 like any other multicast.
+    # Drop frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f, which a Linux bridge delivers to the host.
+    # Link-local frames reach the host even if they contain IP (br_handle_frame in net/bridge/br_input.c).
+    # Frames for 01:80:c2:00:00:00 may pass, because a bridge without STP forwards them as normal multicast.
     HostFilter.LINK_LOCAL: bpf.assemble(
         [
             Instruction(bpf.LOAD_WORD, 0),
@@ -93,7 +96,7 @@ def delete_qdisc(index: int, kind: str) -> bytes:
 
 
 def set_filter(index: int, program: bytes) -> bytes:
-    """Return the request that adds our filter, or replaces its program atomically."""
+    """Return the request that adds vswitchctl's tc filter or atomically replaces its BPF program."""
     options = (
         attribute(TCA_BPF_OPS_LEN, struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES))
         + attribute(TCA_BPF_OPS, program)
@@ -104,14 +107,14 @@ def set_filter(index: int, program: bytes) -> bytes:
 
 
 def delete_filter(index: int) -> bytes:
-    """Return the request that deletes our filter and leaves the qdisc in place."""
+    """Return the request that deletes vswitchctl's tc filter and leaves the qdisc in place."""
     return request(rtnl.RTM_DELTFILTER, 0, _filter(index))
 
 
 def read_filters(channel: Channel, index: int) -> IngressFilters:
     """Read the ingress filters of a device from the kernel. Raises ApplyError."""
-    # The kernel lists filters in the order in which they run. An entry with the handle 0 is a header for the
-    # entries after it, and is not a filter.
+    # The kernel lists tc filters in the order in which they run.
+    # Skip dump entries with the handle 0, because they are headers and not filters.
     filters = [body for body in _dump(channel, index, INGRESS_HOOK) if QDISC.unpack_from(body)[2]]
     kinds = [_KINDS.get(_our_program(body)) for body in filters]
     ours = next(filter(None, kinds), None)
@@ -119,7 +122,10 @@ def read_filters(channel: Channel, index: int) -> IngressFilters:
 
 
 def has_program(channel: Channel, index: int, program: bytes) -> bool:
-    """Return whether the device has our filter with this program. Raises ApplyError."""
+    """Return whether vswitchctl's tc filter on a device runs the given BPF program.
+
+    Raises ApplyError.
+    """
     return any(_our_program(body) == program for body in _dump(channel, index, INGRESS_HOOK))
 
 
@@ -148,7 +154,10 @@ def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:
 
 
 def _our_program(body: bytes) -> bytes:
-    """Return the program of a listed filter. The result is empty if the filter is not ours or was altered."""
+    """Extract the BPF program from the netlink message that describes a tc filter.
+
+    Return empty bytes if vswitchctl did not install the filter, or if the filter's settings were altered.
+    """
     _, _, handle, _, priority_and_protocol = QDISC.unpack_from(body)
     fields = attributes(body, QDISC.size)
     in_first_chain = not any(fields.get(TCA_CHAIN, b""))

@@ -24,9 +24,9 @@ from vswitchctl.drivers.syscalls import (
 )
 
 MAX_MARK_LENGTH = 512
-"""At most this many characters of an ownership mark are read from a file.
+"""The maximum number of characters to read from a file in /run/netns to identify its creator.
 
-The mark contains a device alias, which has at most 255 characters (IFALIASZ).
+vswitchctl's files contain an interface alias, which has at most 255 characters (IFALIASZ).
 """
 
 MNT_DETACH = 2
@@ -61,8 +61,8 @@ def prepare_netns_dir() -> None:
         NETNS_DIR.chmod(0o755)  # Other users need this directory, so the umask must not apply.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        # `ip netns` takes the same lock, which prevents the directory from being mounted twice. A second
-        # mount would hide namespace mounts, which would then survive the deletion of their names.
+        # Take the same lock as `ip netns`, so that /run/netns is not mounted twice.
+        # A second mount of /run/netns would hide mounted namespaces, which would then survive deletion.
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
@@ -102,8 +102,7 @@ def named_namespaces() -> dict[str, tuple[int, int] | None]:
         except FileNotFoundError:
             continue
         if stat.S_ISREG(status.st_mode):
-            # The kernel reuses inode numbers, so the identity includes the time at which nsfs created the
-            # inode.
+            # Identify a namespace by inode number and creation time, because inode numbers are reused.
             mounted_identity = (status.st_ino, status.st_ctime_ns) if status.st_dev == nsfs_device else None
             namespaces[entry.name] = mounted_identity
     return namespaces
@@ -116,9 +115,10 @@ def identity(name: str) -> tuple[int, int]:
 
 
 def read_mark(name: str) -> str:
-    """Read the ownership mark from a file in NETNS_DIR on which no namespace is mounted.
+    """Read the ownership tag that vswitchctl wrote into a file in /run/netns.
 
-    The result is empty if the file is unreadable or was created by ip-netns(8).
+    The tag is readable only while no namespace is mounted on the file. The result is empty if the file is
+    unreadable or was created by ip-netns(8).
     """
     try:
         with (NETNS_DIR / name).open(errors="replace") as file:
@@ -128,10 +128,10 @@ def read_mark(name: str) -> str:
 
 
 def name_namespace(name: str, mark: str) -> None:
-    """Name the calling thread's network namespace by mounting it on a file in NETNS_DIR.
+    """Name the calling thread's network namespace by mounting it on a file in /run/netns.
 
-    The file contains the ownership mark, so that the daemon can recognize the file after a crash. Raises
-    FileExistsError if the name is in use.
+    The text `mark` is written into the file, so that the daemon can recognize its own file after a crash.
+    Raises FileExistsError if the name is in use.
     """
     path = NETNS_DIR / name
     try:
@@ -150,20 +150,20 @@ def name_namespace(name: str, mark: str) -> None:
 
 
 def _host_of(mark: str) -> str:
-    """Return the last word of an ownership mark, which identifies the host."""
+    """Return the host identifier from the text that vswitchctl writes into a file in /run/netns."""
     return mark.rpartition(" ")[2]
 
 
 def _create_marked_file(path: Path, mark: str) -> None:
-    """Create a file that contains the ownership mark, atomically if the file system has O_TMPFILE."""
+    """Create a file with the given text, atomically if the file system supports O_TMPFILE."""
     directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         file, has_name = _open_new_file(path)
         try:
             os.write(file, mark.encode())
             if not has_name:
-                # Link the O_TMPFILE file through /proc, as open(2) describes. With `dst_dir_fd`, Python calls
-                # linkat(2), which can follow symlinks.
+                # Give the O_TMPFILE file a name by linking it through /proc, as open(2) describes.
+                # Passing `dst_dir_fd` makes Python call linkat(2), which can follow symlinks.
                 os.link(f"/proc/self/fd/{file}", path.name, dst_dir_fd=directory, follow_symlinks=True)
         finally:
             os.close(file)

@@ -21,9 +21,9 @@ from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
 def is_relevant_event(contents: Contents | None, kind: int, body: bytes) -> bool:
-    """Return whether a netlink event may change the state that the driver reports.
+    """Return whether a netlink event may change the devices, addresses or routes that are tracked.
 
-    Most events about the devices of other programs are irrelevant.
+    Most events about devices that vswitchctl does not manage are ignored.
     """
     if contents is None:
         return True
@@ -45,15 +45,16 @@ def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
         return before is None or _watched_attributes(before, contents) != _watched_attributes(
             parse_link(body), contents
         )
-    # A message of family AF_BRIDGE is about a bridge port; the device still exists.
+    # An AF_BRIDGE message reports a change to a bridge port, and never means that the device was deleted.
     return family == socket.AF_UNSPEC and before is not None
 
 
 def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
-    """Return the attributes that the driver watches on a device of another program.
+    """Return the attributes to compare when checking whether an unmanaged device has changed.
 
-    For a TAP device, the attributes include the master. More attributes are watched on a device that may
-    carry tunnels, which is a device that is promiscuous or has an address from vswitchctl.
+    The name, alias and promiscuous mode are always included. For a TAP device, the master and the up flag are
+    added. A device may carry tunnels if it is promiscuous or has an address from vswitchctl. In that case,
+    the MAC address, MTU, master and up flag are added.
     """
     if link.kind == TAP:
         return link.name, link.alias, link.promiscuous, link.master, link.up
@@ -70,9 +71,9 @@ def _details(link: Link) -> tuple[object, ...]:
 
 
 def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
-    """Return whether an event changes minor attributes of a device that vswitchctl does not manage.
+    """Return whether an event changes an unmanaged device's addresses, MTU, master or up flag.
 
-    Such an event makes the next read refresh the cache, but does not trigger the `on_change` callback.
+    The driver then refreshes its cache at the next read, but does not call the `on_change` callback.
     """
     if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
         before = contents.by_index.get(parse_link_header(body)[1])
@@ -87,7 +88,7 @@ def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
 def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bool:
     address = parse_address(body)
     link = contents.by_index.get(address.index)
-    # The kernel adds and removes link-local addresses by itself, and marks them as its own.
+    # On vswitchctl's devices, ignore addresses that the kernel manages itself, such as link-local addresses.
     if link is not None and link.marked is not None:
         return address.protocol in (None, ROUTE_PROTOCOL)
     has_tunnels = link is not None and (link.promiscuous or link.index in contents.given)

@@ -31,8 +31,8 @@ def read_link_states(names: Collection[str]) -> dict[str, LinkState]:
     """Read the state of devices from the kernel, without a cache and without a lock."""
     if not names:
         return {}
-    # A `Channel` is used because opening an IPRoute takes 3 ms, and the health checks call this function for
-    # each uplink and topology.
+    # Use plain netlink sockets, because opening pyroute2's IPRoute takes 3 ms.
+    # Speed matters, because the health checks read link states for each uplink and topology.
     with closing(Channel(0)) as channel:
         return {name: _read_state(channel, name) for name in names}
 
@@ -68,7 +68,7 @@ def _read_state(channel: Channel, name: str) -> LinkState:
         return LinkState.MISSING
     if not flags & IFF_UP:
         return LinkState.DISABLED
-    # IFF_LOWER_UP is the carrier itself, while IFF_RUNNING follows it with a delay (operstates.rst in Linux).
+    # Read the carrier from IFF_LOWER_UP, because IFF_RUNNING is updated later (operstates.rst in Linux).
     return LinkState.UP if flags & IFF_LOWER_UP else LinkState.NO_CARRIER
 
 
@@ -87,7 +87,7 @@ class UplinkDevices:
             self._brought_up = dict(json.loads(file.read_text(encoding="utf-8")))
 
     def take(self, names: Collection[str]) -> None:
-        """Bring up the new devices among `names`, and forget the devices that are no longer uplinks."""
+        """Bring up newly added uplink devices, and save the current list of uplinks to the file."""
         indexes = {}
         for name in names:
             with suppress(OSError):  # The device has just been deleted.

@@ -45,10 +45,10 @@ TC_H_INGRESS, RTM_F_FIB_MATCH, RTM_F_CLONED = 0xFFFFFFF1, 0x2000, 0x200
 """These constants are defined in linux/if_link.h, linux/rtnetlink.h, linux/ip.h and linux/pkt_sched.h."""
 
 UNFINISHED, DOOMED = 0x76000001, 0x76000002
-"""These are the numbers of two device groups (IFLA_GROUP).
+"""The IDs of two Linux interface groups (IFLA_GROUP).
 
-A new device is in the group UNFINISHED until it gets its ownership mark. The group DOOMED is for devices that
-are about to be deleted.
+A new device stays in the group UNFINISHED until vswitchctl has set the device's alias, so that the device is
+recognizable after a crash. Only tests use the group DOOMED.
 """
 
 ANY_NSID = 0xFFFFFFFF
@@ -95,7 +95,7 @@ def _u32(kind: int, value: int) -> bytes:
 
 
 def _message(kind: int, flags: int, body: bytes) -> bytes:
-    """Encode a netlink request. `Channel` fills in the sequence number when it sends the request."""
+    """Encode a netlink request. The sequence number is filled in when the request is sent."""
     return HEADER.pack(16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 0, 0) + body
 
 
@@ -122,9 +122,9 @@ class VethPeer:
 
 
 def _new_link_attributes(name: str, mtu: int) -> bytes:
-    """Encode the attributes that every new device needs.
+    """Encode the name, MTU and interface group of a new device.
 
-    A new device has no alias yet, so the device group UNFINISHED identifies it as a device of vswitchctl.
+    The group lets vswitchctl recognize the device as its own until the device's alias is set.
     """
     return (
         LINK.pack(0, 0, 0, 0, 0)
@@ -156,10 +156,10 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 
 
 def new_bridge(name: str, mtu: int) -> bytes:
-    """Return the request that creates a Linux bridge without STP and multicast snooping.
+    """Return the request that creates a Linux bridge with STP and multicast snooping disabled.
 
-    The new bridge is down, and its MTU deliberately differs from `mtu`. The caller sets the correct MTU
-    later. Only a real change of the MTU stops the kernel from adjusting it automatically
+    The bridge is created down and with a deliberately wrong MTU, which the caller must then correct. The
+    kernel adjusts a bridge's MTU automatically until the MTU has been changed explicitly
     (br_mtu_auto_adjust).
     """
     return _message(
@@ -204,10 +204,10 @@ def set_link(
     group: int | None = None,
     index: int = 0,
 ) -> bytes:
-    """Return the request that changes the settings of a device.
+    """Return the netlink request that changes the settings of a device.
 
-    `index` selects the device if it is given, and `name` otherwise. `master` is the ifindex of the new
-    master, or 0 to detach the device from its master.
+    The device is identified by its ifindex if `index` is given, and otherwise by its name. `master` is the
+    ifindex of the bridge to join, or 0 to leave the current bridge.
     """
     flags = IFF_UP if up else 0
     body = LINK.pack(0, 0, index, flags, flags)

@@ -1,7 +1,7 @@
-"""Decide which ingress filter each device needs, so that no endpoint reaches the host's IP stack.
+"""Decide which tc ingress filter each device needs to keep tenants out of the host's IP stack.
 
-The decision depends only on where a device is attached now. The result is therefore also correct for devices
-that an earlier release created, and for a device that is being moved between two bridges.
+The decision depends only on where a device is currently attached. It therefore also works for devices from an
+earlier vswitchctl release, and for devices that are moving between bridges.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ KERNEL_DATAPATH: Final = "openvswitch"
 
 
 class NeededFilter(NamedTuple):
-    """Pairs a device with the filter that it needs. `kind` is None if our filter must be absent."""
+    """A device and the tc ingress filter that vswitchctl must install on it.
+
+    `kind` is None if the device must not have a filter from vswitchctl.
+    """
 
     link: Link
     owner: Owner | None
@@ -31,9 +34,10 @@ class NeededFilter(NamedTuple):
 def needed_filters(
     root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool]
 ) -> Iterator[NeededFilter]:
-    """Yield a `NeededFilter` for each device in the root namespace that has our filter or may get it.
+    """Yield the devices of the root namespace together with the tc ingress filters that they need.
 
-    The function `has_filter` receives a device index, and returns whether that device has our filter now.
+    Devices that vswitchctl never filters are skipped. The callback `has_filter` returns whether the device
+    with a given ifindex currently has vswitchctl's filter.
     """
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
@@ -57,9 +61,10 @@ def needed_filters(
 
 
 def is_host_port(owner: Owner) -> bool:
-    """Return whether a veth pair connects the host itself to a bridge, as `shared_with_host` requests.
+    """Return whether a veth pair connects the host to a bridge (uplink option `shared_with_host`).
 
-    That pair belongs to the uplink's node. Every other pair belongs to a link or to a network.
+    The host's veth pairs are recognizable because they belong to a node of the topology. All remaining veth
+    pairs belong to links or networks.
     """
     return owner.entity.startswith("nodes/")
 
@@ -103,8 +108,8 @@ def _tap_need(
     owner, bridge = link.marked, _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
         return NeededFilter(link, owner, None)
-    # When libvirtd starts, it may put a TAP device back into a Linux bridge. The TAP device then stays in the
-    # device group PLUGGED.
+    # When libvirtd starts, it may put a TAP device back into a Linux bridge.
+    # The device group PLUGGED shows that a TAP device still belongs to Open vSwitch, whatever its bridge.
     if owner is not None and (bridge is None or link.group == PLUGGED):
         return NeededFilter(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)

@@ -1,7 +1,7 @@
 """Create network namespaces in a background thread, before they are needed.
 
-Creating a namespace takes as long as marking and naming it. The kernel creates a namespace without holding
-Python's global interpreter lock, so the two steps can overlap.
+Creating a namespace takes as long as configuring and naming it. Python releases its global interpreter lock
+during the creation, so one thread can create namespaces while another thread configures them.
 
 The kernel deletes an unnamed namespace when its last file descriptor is closed, so a crash leaks no
 namespaces.

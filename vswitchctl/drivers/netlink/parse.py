@@ -121,17 +121,19 @@ class Link:
 
     @property
     def owner(self) -> Owner | None:
-        """Return the owner that is stored in the alias of a veth interface or Linux bridge.
+        """Return the topology object for which vswitchctl created this veth interface or bridge.
 
-        Return None for other kinds of devices, and for devices that vswitchctl does not manage.
+        The object's name, such as 'nodes/web1', is stored in the interface alias. Return None if the device
+        is of a different type or is not managed by vswitchctl.
         """
         return parse_alias(self.alias) if self.kind in CREATED_KINDS else None
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
-        """Return the owner and the original Linux bridge that are stored in a TAP device's alias.
+        """Return the topology object that a TAP device belongs to, and the device's original bridge.
 
-        The bridge is '' if the device was not in a bridge. Return None if the device has no ownership mark.
+        vswitchctl stores both values in the interface alias. The bridge is '' if the device was not in a
+        Linux bridge. Return None if vswitchctl has not set the alias.
         """
         alias, _, former = self.alias.partition(" ")
         owner = parse_alias(alias) if self.kind == TAP else None
@@ -139,12 +141,15 @@ class Link:
 
     @property
     def marked(self) -> Owner | None:
-        """Return the owner that is stored in the alias of a veth, bridge, TUN or TAP device."""
+        """Return the topology object, such as a node, that the device's interface alias names.
+
+        This property works for veth, bridge, TUN and TAP devices.
+        """
         return self.owner or (self.tap_mark[0] if self.tap_mark is not None else None)
 
     @property
     def unfinished(self) -> bool:
-        """Return whether the daemon created this device but crashed before setting its ownership mark."""
+        """Return whether the daemon created this device but crashed before setting the device's alias."""
         return self.group == UNFINISHED and not self.alias and self.kind in CREATED_KINDS
 
 
@@ -226,11 +231,11 @@ def _format_address(packed: bytes) -> str:
 
 
 def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
-    """Yield the addresses that this driver has added, given a dump of a namespace's addresses.
+    """Yield the IP addresses that vswitchctl added, given a dump of a namespace's addresses.
 
-    Since version 5.18, Linux records the origin of an address (IFA_PROTO). Such a kernel always reports an
-    origin on the loopback device, so the dump shows whether the feature exists. On older kernels, every
-    global address is treated as added by this driver.
+    Linux 5.18 and later record which protocol added an address (IFA_PROTO), and always report that attribute
+    on the loopback device. If the dump has no IFA_PROTO at all, the kernel is older, and every global address
+    is attributed to vswitchctl.
     """
     addresses = [parse_address(body) for body in bodies]
     has_protocols = any(address.protocol is not None for address in addresses)

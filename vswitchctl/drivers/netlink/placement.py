@@ -16,12 +16,12 @@ from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
 
 @dataclass(slots=True)
 class Placement:
-    """Records which existing devices are reused or deleted, and which changes are refused.
+    """A plan for reusing or deleting existing devices when bridges and veth pairs are configured.
 
-    - `bridges` holds the `id()` of each change that reuses a Linux bridge.
-    - `pairs` maps the `id()` of a change to the two reused veth interfaces, in the order of the `VethSpec`.
-    - `doomed` maps each device that must be deleted to the change that conflicts with the device.
-    - `refused` holds each refused change with the reason.
+    - `bridges` identifies the changes that can reuse a Linux bridge, by Python's `id(change)`.
+    - `pairs` has the reusable veth pairs as (interface a, interface b), keyed by `id(change)`.
+    - `doomed` has the devices to delete, each with the change that requires the deletion.
+    - `refused` has the changes that cannot be applied, each with an error message.
     """
 
     bridges: set[int] = field(default_factory=set)
@@ -38,8 +38,7 @@ def plan_placement(host: HostNamespaces, bridges: Sequence[Change], veths: Seque
     owned = ends_by_owner(host.contents)
     for change in veths:
         _place_pair(host, change, owned, placement)
-    # A reusable veth interface may have to be deleted because another pair needs its name. In that case, the
-    # pair of the deleted interface must be recreated too.
+    # A veth pair cannot be reused if one of its interfaces must be deleted to free its name.
     placement.pairs = {
         change_id: pair
         for change_id, pair in placement.pairs.items()
@@ -96,8 +95,8 @@ def _find_reusable_pair(
 ) -> tuple[LocatedLink, LocatedLink] | None:
     """Return the two interfaces of an existing veth pair if the pair can be reused, or else None.
 
-    Both interfaces must have the desired name and namespace, and at least one interface must have the
-    ownership mark.
+    Both interfaces must have the desired name and namespace. The alias of at least one interface must show
+    that vswitchctl created the interface for this pair.
     """
     a, b = _find_existing_device(host, spec.a), _find_existing_device(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):
@@ -106,7 +105,7 @@ def _find_reusable_pair(
 
 
 def _is_peer_of(located: LocatedLink, marked: Sequence[LocatedLink], host: HostNamespaces) -> bool:
-    """Return whether the device `located` is the veth peer of an interface in `marked`."""
+    """Return whether a device is the veth peer of any of the given interfaces."""
     return any(are_peers(located, end, host.contents) for end in marked)
 
 

@@ -1,8 +1,10 @@
 """Use pyroute2 for infrequent netlink requests.
 
-Use `call_iproute` for a standalone request. To send a request through a `Channel`, use pyroute2's message
-classes with `encode_request` and `decode_reply`. The request then runs in the channel's namespace and keeps
-its position in a batch. A channel also repeats an interrupted dump, which pyroute2 does not do.
+`call_iproute` sends a standalone request on pyroute2's own socket.
+
+`encode_request` and `decode_reply` only convert messages, for use with the driver's netlink sockets
+(`Channel`). Use those sockets if a request must run in a particular namespace or in order within a batch.
+Unlike pyroute2, `Channel` also retries an interrupted dump.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
 
 
 def to_os_error(error: NetlinkError) -> OSError:
-    """Convert pyroute2's error to the error that a `Channel` reports for the same reply."""
+    """Convert a pyroute2 NetlinkError to an OSError with the errno and the kernel's explanation."""
     explanation = error.args[1]
     return kernel_error(error.code, "" if explanation == os.strerror(error.code) else explanation)
 
@@ -52,7 +54,10 @@ def encode_request(
     attributes: Mapping[str, Any],
     flags: int = NLM_F_ACK,
 ) -> bytes:
-    """Encode a request without a sequence number. The flags for a `Channel` must include NLM_F_ACK."""
+    """Encode a netlink request with pyroute2, leaving the sequence number unset.
+
+    If the request will be sent through a `Channel`, include NLM_F_ACK in `flags`.
+    """
     request = message_class()
     request.update(fields, **nested(**attributes))
     request["header"].update(type=kind, flags=NLM_F_REQUEST | flags)
@@ -72,7 +77,7 @@ def nested(**attributes: Any) -> dict[str, Any]:
 
 
 def decode_reply(message_class: type[nlmsg], body: bytes) -> Any:
-    """Decode a reply that a `Channel` has returned without its netlink header."""
+    """Decode the body of a netlink reply with the given pyroute2 message class."""
     reply = message_class(HEADER.pack(HEADER.size + len(body), 0, 0, 0, 0) + body)
     reply.decode()
     return reply

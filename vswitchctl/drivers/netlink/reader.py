@@ -55,11 +55,10 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         for address in map(parse_address, address_dump)
         if is_root and address.scope == RT_SCOPE_UNIVERSE
     ]
-    # Linux before 5.18 does not report which protocol added an address. On such a kernel, no address of the
-    # host's own devices is attributed to vswitchctl.
+    # Linux before 5.18 does not report which protocol added an address.
+    # Without the protocol, no address on the host's own devices is attributed to vswitchctl.
     own_addresses = _by_index(address for address in global_addresses if address.protocol == ROUTE_PROTOCOL)
-    # A host may have very many routes, so the root namespace's routes are read only if vswitchctl has added
-    # an address there.
+    # A host may have a huge routing table, so read it only if vswitchctl has added an address to the host.
     routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if own_addresses or not is_root else ())
     return Contents(
         links={link.name: link for link in by_index.values()},
@@ -83,10 +82,10 @@ def _by_index(addresses: Iterable[Address]) -> dict[int, frozenset[str]]:
 
 
 def read_taps(channel: Channel, before: Contents, indexes: Iterable[int]) -> Contents | None:
-    """Read the given TAP devices again, and return an updated copy of the cached root namespace.
+    """Read the given TAP devices again, and return an updated copy of the root namespace's cache.
 
-    Return None if any index belongs, or used to belong, to another kind of device. The rest of the cache
-    remains valid, because the driver reads no addresses or peers for TAP devices.
+    A full reload is unnecessary, because the driver tracks no addresses or peers for TAP devices. Return None
+    if any given ifindex refers to a non-TAP device, either in the cache or in the kernel.
     """
     by_index = dict(before.by_index)
     for index in indexes:
@@ -131,7 +130,10 @@ class LocatedLink:
 
 
 def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LocatedLink]]:
-    """Group the veth interfaces by their ownership mark, and sort each group by namespace and name."""
+    """Group vswitchctl's veth interfaces by the topology object, such as a link, that they serve.
+
+    Each group is sorted by namespace and interface name.
+    """
     by_owner: dict[str, list[LocatedLink]] = defaultdict(list)
     for namespace, namespace_contents in contents.items():
         for link in namespace_contents.links.values():
@@ -158,7 +160,10 @@ def are_peers(a: LocatedLink, b: LocatedLink, contents: Mapping[str, Contents]) 
 
 
 def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents]) -> Iterator[LocatedLink]:
-    """Yield the veth peers of `ends` that are in the root namespace and have no ownership mark."""
+    """Yield the peers of the given veth interfaces if the peers lack vswitchctl's interface alias.
+
+    Only peers in the root namespace are considered.
+    """
     for end in ends:
         link = contents[ROOT].by_index.get(end.link.peer)
         if link is not None and link.owner is None and are_peers(LocatedLink(ROOT, link), end, contents):
@@ -169,8 +174,9 @@ def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents
 class VethPairs:
     """Holds the veth pairs that vswitchctl manages.
 
-    `whole` holds the intact pairs and `broken` the damaged pairs, both keyed by owner. `ends` gives the owner
-    of each veth interface that has lost its ownership mark.
+    - `whole` has the intact pairs, keyed by the topology object (such as a link) that each pair serves.
+    - `broken` has the damaged pairs, keyed in the same way.
+    - `ends` has the topology object of each interface that has lost its alias, keyed by interface name.
     """
 
     whole: dict[str, VethSpec]
@@ -189,13 +195,16 @@ def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
             veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
             veth_pairs.broken[key] = specs
-            # A veth interface that has lost its ownership mark still has the same owner as its peer.
+            # If a veth interface has lost its alias, the peer's alias shows that vswitchctl created it.
             veth_pairs.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
     return veth_pairs
 
 
 class Assembler:
-    """Builds the host's observed state, and caches the veth pairs as long as only TAP devices change."""
+    """Combines the cached network namespaces into one snapshot of the host's network state.
+
+    To save time, the veth pairs are not recomputed if only TAP devices have changed.
+    """
 
     def __init__(self) -> None:
         self._known: tuple[tuple[object, ...], VethPairs] | None = None
@@ -203,10 +212,10 @@ class Assembler:
     def assemble(
         self, contents: Mapping[str, Contents], names: Mapping[str, Owner | None]
     ) -> ObservedNetlink:
-        """Build the observed state of the host from the contents of its namespaces.
+        """Combine the devices, addresses and routes of all namespaces into one snapshot of the host.
 
-        `names` holds the other entries of /run/netns. The value is None for a namespace of another program,
-        or the owner of a file on which no namespace is mounted.
+        `names` lists the files in /run/netns that `contents` does not cover. Another program's namespace maps
+        to None. A file left over from a crash maps to the topology object for which the file was created.
         """
         inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
         if self._known is None or self._known[0] != inputs:
@@ -228,8 +237,8 @@ def _assemble(
     for name, bridge in taps.items():
         mark = root.links[name].tap_mark
         if mark is not None:
-            # The device group PLUGGED isolates a TAP device from Linux bridges. A TAP device must be in that
-            # group if and only if it is not a port of a Linux bridge.
+            # The device group PLUGGED isolates a TAP device from Linux bridges.
+            # A TAP device must be either in the group PLUGGED or in a Linux bridge, but not in both.
             has_correct_group = (root.links[name].group == PLUGGED) is not bool(bridge)
             state.taps[name] = TapSpec(*mark, master=bridge, up=root.links[name].up and has_correct_group)
     state.host_ports.update(_host_ports(root))
@@ -252,9 +261,9 @@ def _assemble(
 
 
 def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
-    """Yield each uplink device that is shared with the host, and the veth port that the host uses.
+    """Yield each uplink NIC that the host also uses, with the veth interface for the host's traffic.
 
-    The veth port is recognized by its name and its ownership mark.
+    The veth interface is recognized by its name and its alias.
     """
     ports = {name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner}
     for name, link in root.links.items() if ports else ():
@@ -285,9 +294,10 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
 
 
 def _peers(root: Contents) -> Mapping[int, set[str]]:
-    """Return the names of the veth peers of each device in the root namespace, by ifindex.
+    """Map the ifindex of each veth interface in the root namespace to the name of its peer.
 
-    The peer of a Linux bridge's port is listed under the bridge. The result is used for `Device.peers`.
+    If a veth interface is a port of a Linux bridge, the bridge's ifindex is the key instead. A bridge can
+    therefore have several peers.
     """
     peer_names = defaultdict[int, set[str]](set)
     for link in root.links.values():

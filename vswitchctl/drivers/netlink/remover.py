@@ -1,4 +1,7 @@
-"""Delete devices in bulk and then namespaces, but only if they still have vswitchctl's ownership mark."""
+"""Delete the network devices and namespaces that vswitchctl created.
+
+Devices are deleted first, in bulk. An object is skipped if it is no longer tagged as managed by vswitchctl.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from vswitchctl.model.state.resources import ROOT
 
 
 class Remover(Work):
-    """Deletes devices and namespaces, and skips any that are missing or have lost their ownership mark."""
+    """Deletes devices and namespaces if they still exist and are tagged as managed by vswitchctl."""
 
     def run(self, changes: Sequence[Change]) -> None:
         tap_plugging.restore_taps(self, [change for change in changes if change.kind is Kind.TAP])
@@ -52,9 +55,9 @@ class Remover(Work):
     def _links(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
         """Return the interfaces that must be deleted to remove a veth pair.
 
-        For an intact pair, one interface is enough. Interfaces in a namespace that is also being deleted are
-        skipped. A peer outside that namespace is still deleted explicitly, because a process may keep the
-        namespace alive.
+        Deleting one interface removes an intact pair. An interface is skipped if its namespace is about to be
+        deleted. The interface's peer in a surviving namespace is still returned, because a running process
+        can keep a deleted namespace alive.
         """
         staying = [end for end in ends if end.namespace not in self._dropping]
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
@@ -67,8 +70,7 @@ class Remover(Work):
         if owner != change.owner:
             return
         self.touched.add(name)
-        # The driver must close its netlink sockets in this namespace, because open sockets would keep the
-        # namespace alive.
+        # Have the driver close its netlink sockets, which would keep the deleted namespace alive.
         self.host.dropped.add(name)
         try:
             kernel.delete_namespace(name)

@@ -23,7 +23,10 @@ The range is far from the small group numbers that operators use.
 
 @dataclass(slots=True)
 class Batch:
-    """Collects netlink requests for one namespace, and records the change to which each request belongs."""
+    """Collects netlink requests that are sent to one network namespace together.
+
+    Each request is stored with its configuration change, so that an error is reported for the right change.
+    """
 
     changes: list[Change] = field(default_factory=list)
     requests: list[bytes] = field(default_factory=list)
@@ -56,7 +59,7 @@ class Work:
         return list(self._failed.values())
 
     def fail(self, change: Change, text: str) -> None:
-        """Record a failure of a change. Only the first failure is kept, because it causes the others."""
+        """Record that a change has failed. Only its first error is kept, as later errors follow from it."""
         self._failed.setdefault(id(change), Failure(change, text))
 
     def good(self, changes: Iterable[Change]) -> Iterator[Change]:
@@ -77,7 +80,7 @@ class Work:
                 self.fail(change, say(change, error) if say else refused(change, error, part))
 
     def unfinished(self) -> Iterator[LocatedLink]:
-        """Yield the devices that have no ownership mark because the daemon crashed after creating them."""
+        """Yield the half-configured devices that remain if the daemon crashes before setting an alias."""
         for namespace, contents in self.host.contents.items():
             for link in contents.links.values():
                 if link.unfinished:
@@ -91,8 +94,8 @@ class Work:
         by_namespace: dict[str, dict[str, Change | None]] = defaultdict(dict)
         for located, change in doomed.items():
             by_namespace[located.namespace][located.link.name] = change
-        # The root namespace sorts first. Deleting a veth interface there also deletes its peer in another
-        # namespace.
+        # Start with the root namespace, whose empty name sorts first.
+        # Deleting a veth interface in the root namespace also deletes its peer in another namespace.
         for namespace in sorted(by_namespace):
             self._delete_in(namespace, by_namespace[namespace])
 

@@ -1,8 +1,8 @@
 """Move the TAP devices of VMs out of the Linux bridges where libvirt put them, and back again.
 
-libvirt owns each TAP device. vswitchctl writes a mark into the device's alias (ifalias), which records that
-vswitchctl has attached the device and names the original bridge. The mark is therefore set before the device
-is moved, and cleared after the device is restored. The mark disappears when the device is deleted.
+libvirt creates and deletes the TAP devices. Before moving a device, vswitchctl writes an ownership tag and
+the name of the original bridge into the device's alias (ifalias). vswitchctl clears the alias only after
+moving the device back. If the device is deleted, the alias disappears with it.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ def alias(spec: TapSpec) -> str:
 
 
 def plug_taps(work: Work, changes: Sequence[Change]) -> None:
-    """Set the ownership mark of each TAP device, remove it from its Linux bridge, and bring it up.
+    """Remove each TAP device from its original Linux bridge, and bring the device up.
 
-    If the change names another Linux bridge, the device is attached to that bridge. A device that no longer
-    exists is skipped.
+    The device's alias is set first, to record that vswitchctl manages the device. If the desired state
+    specifies a Linux bridge, the device joins that bridge. A device that no longer exists is skipped.
     """
     batch = Batch()
     if any(not change.desired.master for change in changes):
@@ -73,9 +73,9 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
 def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     """Move each TAP device back into its original Linux bridge, if the bridge still exists.
 
-    The ownership mark is cleared only after the move has succeeded, so a failed move is retried. The kernel
-    refuses the move while the device is still a port of the Open vSwitch datapath (do_set_master in
-    net/core/rtnetlink.c).
+    The device's alias names the original bridge. The alias is cleared only on success, so a failed move is
+    retried. The kernel refuses the move while the device is still a port of the Open vSwitch datapath
+    (do_set_master in net/core/rtnetlink.c).
     """
     batch, marked = Batch(), list[Change]()
     for change in changes:

@@ -1,8 +1,8 @@
 """Create TUN devices in vswitchctl's namespaces, for programs that process IP packets.
 
-The kernel creates a persistent TUN device without an alias, so the device has no ownership mark at first. In
-a namespace of vswitchctl, an unmarked TUN device with the desired name can only be left over from a crash.
-Such a device is reused.
+vswitchctl recognizes its devices by their interface alias, but can set the alias only after creating a TUN
+device. A crash can therefore leave a TUN device that has the right name but no alias. vswitchctl reuses that
+device.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from vswitchctl.model.state.resources import TunSpec
 def must_recreate(observed: TunSpec, wanted: TunSpec) -> bool:
     """Return whether a TUN device must be deleted and created again.
 
-    This is necessary if the name changes or the owning user is removed. The kernel cannot remove the user of
-    an existing device.
+    Recreation is necessary if the name changes, or if the device must no longer belong to a user. The kernel
+    cannot clear the user ID of an existing TUN device.
     """
     return observed.name != wanted.name or (observed.user is not None and wanted.user is None)
 

@@ -1,12 +1,12 @@
-"""Set the address of a host's tunnel endpoint (VTEP) on the underlay device and the underlay bridge.
+"""Set the address of a host's tunnel endpoint (VTEP) on the underlay device and underlay bridge.
 
-The underlay device belongs to the host. If the device lacks the address, the address is added with
-vswitchctl's ownership mark. An existing address is left unchanged.
+The underlay device belongs to the host, so an existing address is left unchanged. A missing address is added
+and tagged with vswitchctl's protocol number (IFA_PROTO).
 
 Only the userspace datapath of Open vSwitch needs the underlay bridge. That datapath reads the addresses of
 its bridges from the kernel. The bridge's kernel device only holds the address, so the device stays down, gets
-no routes and is deleted with the bridge. Even its local routes are deleted, as
-`drivers/processes/tunnel_routes.py` explains.
+no routes and is deleted with the bridge. The device's entries in the local routing table are deleted too (see
+`drivers/processes/tunnel_routes.py`).
 """
 
 from __future__ import annotations
@@ -118,9 +118,9 @@ def _set_routes(
 ) -> None:
     """Add requests to `batch` that delete the stale routes and add the missing routes.
 
-    A deletion matches only routes with vswitchctl's protocol number. Each new route is deleted before it is
-    added. A route survives the deletion of its subnet's address, so a route that seems to be missing may
-    still exist.
+    Only routes with vswitchctl's protocol number are deleted. Before a route is added, any leftover copy is
+    deleted. A copy can remain unnoticed, because a route survives when the host's address in the gateway's
+    subnet is deleted.
     """
     for route in sorted(present ^ wanted, key=str):
         name = f"route {route.to} via {route.via}"

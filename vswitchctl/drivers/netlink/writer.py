@@ -1,8 +1,8 @@
 """Create and change namespaces, bridges, veth pairs and routes with pipelined netlink requests.
 
-Only objects with vswitchctl's ownership mark are changed. Each object is marked before it becomes visible. A
-namespace is marked before it gets its name, and a new device stays in the device group UNFINISHED until its
-alias contains the mark.
+vswitchctl changes only its own objects, which it recognizes by a tag in the interface alias. New objects are
+recognizable from the start. A namespace's loopback device is tagged before the namespace gets a name. A new
+device stays in a reserved interface group (UNFINISHED) until its alias is set.
 """
 
 from __future__ import annotations
@@ -108,10 +108,10 @@ class Writer(Work):
                     self.fail(change, refused(change, error))
 
     def _adopt(self, descriptor: int, name: str, spec: NamespaceSpec) -> Channel:
-        """Enter a new namespace, set its ownership mark, name it, and return a channel to it.
+        """Enter a new network namespace, tag it as managed by vswitchctl, and give it a name.
 
-        The channel is not subscribed to events yet, because the first events would only report the driver's
-        own changes. Raises OSError.
+        Return a netlink connection to the namespace. The connection is not subscribed to events yet, because
+        the first events would only report the driver's own changes. Raises OSError.
         """
         with ExitStack() as opened, ExitStack() as unfinished:
             opened.callback(os.close, descriptor)
@@ -138,8 +138,7 @@ class Writer(Work):
         placement = plan_placement(self.host, bridges, veths)
         reused = {end for pair in placement.pairs.values() for end in pair}
         for unmarked in self.unfinished():
-            # A crash may have left one interface of a veth pair without its ownership mark. Keep that
-            # interface if the pair is reused.
+            # Delete a device that a crash left half-configured, unless it belongs to a reused veth pair.
             if unmarked not in reused:
                 placement.doomed.setdefault(unmarked, None)
         for change, reason in placement.refused:
@@ -166,7 +165,10 @@ class Writer(Work):
         self.done(len(changes))
 
     def _bridges_there(self, changes: Sequence[Change]) -> None:
-        """Record the Linux bridges that veth interfaces may join, omitting bridges whose change failed."""
+        """Record the Linux bridges that veth interfaces may join.
+
+        A bridge is omitted if it could not be created or updated.
+        """
         links = self.host.contents[ROOT].links.values()
         existing = {link.name for link in links if link.kind == "bridge"}
         succeeded = {str(change.key) for change in self.good(changes)}
@@ -180,8 +182,7 @@ class Writer(Work):
         for change in self.good(ready):
             for end in _ends(change):
                 self._set_end(change, end, batches[end.namespace])
-        # The root namespace sorts first, so a veth interface in another namespace has a carrier as soon as it
-        # comes up.
+        # Configure the root namespace first, so that the veth peers have a carrier as soon as they come up.
         for namespace in sorted(batches):
             self.send(namespace, batches[namespace])
         for change in self.good(ready):
@@ -206,7 +207,7 @@ class Writer(Work):
                     yield end.name, HostFilter.LINK_LOCAL if end.master else HostFilter.ALL
 
     def _protect(self, filters: Mapping[str, HostFilter]) -> None:
-        """Give devices of the root namespace their filters. A new device is still down at this point."""
+        """Install the tc ingress filters that protect the host's IP stack, before new devices come up."""
         by_index = {}
         for name, kind in filters.items():
             with suppress(OSError):  # If the device is gone, the next request for it reports that.
@@ -336,14 +337,14 @@ class Writer(Work):
             batch = Batch()
             for spec in sorted(current_routes - wanted, key=_route_order, reverse=True):
                 batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _describe_route(spec))
-            # A gateway outside the subnet needs an on-link route. An operator may already have added the
-            # routes manually, so existing routes are replaced in that case.
+            # A gateway outside the subnet needs an on-link route.
+            # If an on-link route is needed, replace any matching routes that an operator added manually.
             has_on_link_route = any(not spec.via for spec in wanted)
             devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
             for spec in sorted(wanted - current_routes, key=_route_order):
                 if spec.to == "::/0":
-                    # Delete the default routes that the devices have learned from router advertisements. Such
-                    # a route may have the same metric as the new route, which would cause EEXIST.
+                    # Delete the default routes that the devices have learned from router advertisements.
+                    # A learned default route with the same metric as the new route would cause EEXIST.
                     for _ in self._devices(namespace):
                         batch.add(
                             change,
@@ -383,9 +384,9 @@ def _loopback_request(spec: NamespaceSpec) -> bytes:
 
 
 def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | None:
-    """Return a file descriptor for the namespace of the veth interface `end`.
+    """Return a file descriptor of the namespace in which to create a veth pair's second interface.
 
-    Return None if the peer interface `home` is in the same namespace. `opened` caches the descriptors.
+    Return None if both interfaces belong in the same namespace. The dictionary `opened` caches descriptors.
     """
     if end.namespace == home.namespace:
         return None

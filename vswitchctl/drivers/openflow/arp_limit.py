@@ -8,10 +8,13 @@ from vswitchctl.pipeline.punt import PacketIn
 from vswitchctl.pipeline.registers import NETWORK, NEXT_HOP_MAC, NEXT_HOP_WORDS
 
 REQUEST_INTERVAL = 1.0
-"""The seconds between two requests for the same address, as RFC 1122 section 2.3.2.1 recommends."""
+"""The minimum time in seconds between ARP requests for one address (RFC 1122 section 2.3.2.1)."""
 
 MAX_REQUESTS = 64
-"""The maximum number of ARP requests in each interval for one rate limit key (`Budget`)."""
+"""The maximum number of ARP requests per second for one tenant on one bridge.
+
+Requests for known neighbours and for unknown neighbours are counted separately.
+"""
 
 Budget = tuple[str, bytes, int]
 """The key under which ARP requests are counted for the rate limit.
