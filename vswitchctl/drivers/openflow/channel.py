@@ -42,14 +42,14 @@ _MAX_XID = 0x7FFFFFFF
 _MONITOR_ID = 1
 
 _ABBREVIATED, _PAUSED, _RESUMED = 4, 5, 6
-"""The flow monitor events from ofp_flow_update_event (OpenFlow 1.4.1 section 7.3.5.17).
+"""The codes of three flow monitor events (ofp_flow_update_event, OpenFlow 1.4.1 section 7.3.5.17).
 
-An abbreviated event reports a change by this session. Updates are lost between a paused event and a resumed
-event.
+The switch sends "abbreviated" for a flow that the daemon's own session changed. Between "paused" and
+"resumed", notifications of flow changes are lost.
 """
 
 _UPDATE = Struct(">HHB")
-"""The first fields of ofp_flow_update_full, which are the length, the event and the table."""
+"""The binary format of the first three fields of a flow monitor update: length, event and table."""
 
 _MULTIPART = Struct(">HH4x")
 
@@ -59,12 +59,12 @@ REPLY_TIMEOUT = scaled(30.0)
 
 
 class Limits(NamedTuple):
-    """The timeouts, in seconds, and the size limit for requests to a switch.
+    """Limits that protect the daemon from a switch that replies too slowly or sends too much.
 
-    - `turn` is how long a read waits for other requests to finish. The value -1 means no limit.
-    - `silence` is how long a read waits for the next message.
-    - `whole` is how long all replies to a request may take. The value 0 means no limit.
-    - `octets` is the maximum size in bytes of all replies to a request. The value 0 means no limit.
+    - `turn` is the number of seconds that a query waits for a busy session, or -1 for no limit.
+    - `silence` is the number of seconds that a query waits for the switch's next message.
+    - `whole` is the number of seconds that all replies to a request may take, or 0 for no limit.
+    - `octets` is the maximum size in bytes of all replies to a request, or 0 for no limit.
     """
 
     turn: float = -1
@@ -84,7 +84,8 @@ class Reply(NamedTuple):
 class Channel:
     """The OpenFlow session with one bridge.
 
-    Only one thread at a time may send requests. The method `message` runs in the session's own thread.
+    Only one thread at a time may send requests. A separate thread receives the switch's messages and passes
+    them to the method `message`.
     """
 
     def __init__(
@@ -121,8 +122,8 @@ class Channel:
         """Enable packet-ins for this session, and install the meter that limits their rate."""
         xids = self.reserve(4)
         self._limit_xids = (xids[0], xids[1])
-        # The meter may remain from an earlier session, so both an add and a modify request are sent. An error
-        # for the add request is ignored.
+        # The meter may already exist, so send both an add and a modify request.
+        # An error in reply to the request that adds the meter is ignored.
         add_meter, modify_meter = limit(xids[0], modify=False), limit(xids[1], modify=True)
         self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
 
@@ -156,7 +157,7 @@ class Channel:
                 raise self._session_lost_error()
 
     def replies(self, last: int, timeout: float) -> Iterator[Reply]:
-        """Yield replies until the request with the xid `last` has received its final reply.
+        """Yield the switch's replies, up to the final reply with the transaction ID `last`.
 
         Raises Unreachable if the session ends, or if no reply arrives for `timeout` seconds.
         """
@@ -236,9 +237,10 @@ class Channel:
                 self._on_port(self.bridge, *port)
 
     def _handle_unawaited_error(self, xid: int) -> bool:
-        """Handle an error for a packet-out or for the controller meter, for which no caller waits.
+        """Handle an OpenFlow error that was caused by a packet-out or by the packet-in meter.
 
-        Return whether `xid` belongs to such a request.
+        The daemon does not wait for replies to these two kinds of request, so their errors are at most
+        logged. Return False if the transaction ID `xid` belongs to a different kind of request.
         """
         if xid == PACKET_OUT_XID:
             LOG.debug(
@@ -282,8 +284,8 @@ def _has_more_parts(reply: Reply) -> bool:
 def reports_drift(updates: bytes) -> bool:
     """Return whether flow monitor updates show that another program has changed flows.
 
-    Changes in the tables of learned flows are ignored. A malformed update counts as a change, so that the
-    daemon reads the flows again.
+    The tables that the switch fills itself with learn actions are ignored. A malformed update counts as a
+    change, so that the daemon reads the flows again.
     """
     offset = 0
     while offset < len(updates):

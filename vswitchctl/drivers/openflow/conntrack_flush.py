@@ -10,13 +10,13 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.state.conntrack import IP_PROTOCOL_NUMBERS, Connection, Ends
 
 _CT_FLUSH = 32
-"""The subtype of NXT_CT_FLUSH among the extension messages of Open vSwitch."""
+"""The message subtype of NXT_CT_FLUSH, the Open vSwitch extension that deletes conntrack entries."""
 
 _ORIGINAL, _ZONE = 0, 2
-"""The property types for a connection's original tuple and zone (enum nx_ct_flush_tlv_type)."""
+"""The TLV type codes for a connection's original tuple and conntrack zone (nx_ct_flush_tlv_type)."""
 
 _SRC, _DST, _SRC_PORT, _DST_PORT, _ICMP_ID, _ICMP_TYPE, _ICMP_CODE = range(7)
-"""The property types for the fields of a connection tuple (enum nx_ct_flush_tuple_tlv_type)."""
+"""The TLV type codes for addresses, ports and ICMP fields (nx_ct_flush_tuple_tlv_type)."""
 
 
 def flush_connection(xid: int, connection: Connection) -> bytes:

@@ -23,10 +23,11 @@ _QUEUE = Struct(ofp.OFP_QUEUE_STATS_PACK_STR)
 
 
 class MeterCount(NamedTuple):
-    """The counters of one meter.
+    """The counters of one OpenFlow meter.
 
-    `flows` is the number of flows that use the meter. `dropped` has the packets and bytes that all bands have
-    dropped. `seconds` is the age of the meter.
+    - `flows` is the number of flows that use the meter.
+    - `dropped` counts the packets and the bytes that the meter has dropped.
+    - `seconds` is the age of the meter.
     """
 
     flows: int

@@ -62,16 +62,16 @@ T = TypeVar("T")
 class OpenFlowDriver:
     """Manages the flows, meters and packets of the bridges of one Open vSwitch.
 
-    The following callbacks run in the thread of a bridge's session, and must do no I/O. The callbacks for
-    different bridges may run concurrently.
+    The driver reports events through four callbacks, which must do no I/O. Each bridge's OpenFlow session has
+    its own thread for these callbacks, so they may run concurrently.
 
     - `on_change(bridge)` reports that another program changed flows, or that the session began or ended.
     - `on_session(bridge, connected)` reports that the session began or ended.
-    - `on_port(bridge, port, up)` reports the state of a modified port.
+    - `on_port(bridge, port, up)` reports whether a modified port is up.
     - `on_ports(bridge)` reports that a port was added or deleted.
 
-    `on_packet(packet)` runs in a separate thread for each packet-in from a flow of vswitchctl, and returns
-    the frames to send in reply. Without `on_packet`, packet-ins are disabled.
+    A separate thread calls `on_packet(packet)` for each packet-in that vswitchctl's flows generate. That
+    callback returns the frames to send in reply. Without `on_packet`, packet-ins are disabled.
     """
 
     def __init__(
@@ -87,9 +87,9 @@ class OpenFlowDriver:
     ) -> None:
         """Create the driver without connecting to any bridge.
 
-        `doors` is the run directory of Open vSwitch, a function that returns that directory, or a
-        `Transports` object for a remote switch. `former` is the file that preserves the counters of deleted
-        flows across restarts.
+        - `doors` says how to reach the switch. For a local switch, pass its socket directory or a function
+          that returns the directory. For a remote switch, pass a `Transports` object.
+        - `former` is the file that preserves the counters of deleted flows across restarts.
         """
         if isinstance(doors, Path):
             self._transports: Transports = LocalTransports(lambda: doors)
@@ -111,15 +111,15 @@ class OpenFlowDriver:
         self._sessions = Sessions(self._transports, self)
 
     def keep(self, bridges: Collection[str]) -> None:
-        """Open sessions with the given bridges, and keep these sessions even if `connect` omits them."""
+        """Open permanent OpenFlow sessions with these bridges. Later `connect` calls leave them open."""
         self._permanent_bridges = frozenset(bridges)
         self.connect(())
 
     def connect(self, bridges: Collection[str]) -> None:
-        """Maintain sessions with the given bridges, without waiting for new sessions to open.
+        """Set the bridges with which the driver maintains OpenFlow sessions.
 
-        Lost sessions reconnect automatically. Sessions with other bridges are closed, unless `keep` has
-        listed those bridges.
+        New sessions open in the background, and lost sessions reconnect automatically. The sessions of
+        unlisted bridges are closed, except for the permanent sessions that the method `keep` has opened.
         """
         bridges = self._permanent_bridges.union(bridges)
         with self._changed:
@@ -134,7 +134,7 @@ class OpenFlowDriver:
     def reach(self, bridge: str) -> None:
         """Wait until the bridge has an OpenFlow session, or raise Unreachable after a timeout.
 
-        From then on, `on_change` reports all changes of the bridge.
+        Once the session is open, the callback `on_change` reports when other programs change flows.
         """
         with self._channel(bridge):
             pass
@@ -192,7 +192,7 @@ class OpenFlowDriver:
     def counts(self, bridge: str, tables: Collection[int]) -> dict[int, tuple[int, int]]:
         """Return the packet and byte counts of vswitchctl's flows in the given tables, summed by cookie.
 
-        The sums include deleted flows whose cookies were passed to `apply` as `counted`. Raises Unreachable.
+        The sums include any counters that the driver saved when it deleted flows. Raises Unreachable.
         """
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
             totals = self._deleted_counts.of(bridge)
@@ -236,19 +236,20 @@ class OpenFlowDriver:
         *,
         blank: bool = False,
     ) -> list[FlowFailure]:
-        """Add, replace and delete flows in one atomic bundle, and return the flows that the switch refused.
+        """Add, replace and delete flows in one atomic bundle, and return the flows that were refused.
 
-        Set `blank` if the bridge has no flows of vswitchctl yet. The driver then sends several bundles, which
-        is faster. A flow is deleted only if its cookie marks it as a flow of vswitchctl. The driver saves the
-        counters of deleted flows whose cookies are in `counted`.
+        The flows of other programs are never deleted.
 
-        Raises Unreachable if the session is lost, and ApplyError if the switch reports an error that belongs
-        to no single flow.
+        - `blank` means that vswitchctl has no flows in the bridge yet. The driver then sends several bundles,
+          which is faster.
+        - `counted` lists cookies. If a flow with a listed cookie is deleted, its counters are saved.
+
+        Raises Unreachable if the session is lost, and ApplyError if the switch refuses the bundle as a whole.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
             if blank:
-                # The next read returns the same flows, and saves memory by reusing these objects.
+                # Remember the sent flows, so that the next flow dump can reuse the objects to save memory.
                 self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
             deleted_keys = frozenset(remove) - {failure.key for failure in refused}
@@ -268,12 +269,12 @@ class OpenFlowDriver:
             return rehearse(channel, flows, self._limits.silence)
 
     def rehearse_apart(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
-        """Return the flows that the switch would refuse, using a temporary session without callbacks."""
+        """Return the flows that the switch would refuse. The dry run uses its own temporary session."""
         with self._temporary_driver(bridge) as driver:
             return driver.rehearse(bridge, flows)
 
     def read_apart(self, bridge: str) -> ObservedFlows:
-        """Read all flows of the bridge, using a temporary session without callbacks."""
+        """Read all flows of the bridge over a temporary OpenFlow session that triggers no callbacks."""
         with self._temporary_driver(bridge) as driver:
             return driver.read(bridge)
 
@@ -302,8 +303,8 @@ class OpenFlowDriver:
     ) -> dict[int, str]:
         """Add, modify and delete meters, and return the error for each meter ID that the switch refused.
 
-        A meter in `put` is modified if its ID is in `present`, and is added otherwise. Deleting a meter also
-        deletes the flows that still use the meter. Raises Unreachable.
+        `put` holds the meters to add or modify. `present` lists the meter IDs that already exist in the
+        bridge. Deleting a meter deletes the flows that still use the meter. Raises Unreachable.
         """
         with self._channel(bridge) as channel:
             return program_meters(channel, put, present, remove, REPLY_TIMEOUT)
@@ -335,9 +336,10 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def listening(self, opcode: int, listener: Callable[[PacketIn], None]) -> Iterator[None]:
-        """Pass the packet-ins with the given opcode to `listener` while the context is active.
+        """Pass one kind of packet-in to `listener` for the duration of the `with` block.
 
-        The listener must not block. Each opcode can have only one listener.
+        `opcode` identifies the reason why a flow sent the packet to the daemon. Each opcode can have only one
+        listener, and the listener must not block.
         """
         listeners = {} if self._packets is None else self._packets.listeners
         listeners[opcode] = listener
@@ -361,9 +363,11 @@ class OpenFlowDriver:
         self._flush(bridge, flush_zone, zones, "flush a conntrack zone")
 
     def _flush(self, bridge: str, request: Callable[[int, T], bytes], what: Collection[T], does: str) -> None:
-        """Send a conntrack flush request for each item in `what`, and wait for the switch.
+        """Delete conntrack entries, and wait until the switch has processed the requests.
 
-        `request` builds the message for one item. `does` names the operation in the error message.
+        - `what` lists the connections or the conntrack zones to flush.
+        - `request` builds the OpenFlow message for one connection or zone.
+        - `does` is a phrase for the error message, such as 'delete a connection'.
         """
         with self._channel(bridge) as channel:
             xids = channel.reserve(len(what) + 1)
@@ -384,7 +388,7 @@ class OpenFlowDriver:
         if self._packets is not None:
             self._packets.close()
 
-    # The session threads call the following three methods.
+    # The thread of each OpenFlow session calls `session_up`, `session_down` and `message`.
 
     def session_up(self, bridge: str, send: Send) -> None:
         packets = self._packets
@@ -393,8 +397,7 @@ class OpenFlowDriver:
         channel.monitor()
         if packets is not None:
             channel.ask_for_packets()
-        # The change is reported before waiting callers get the session. A later report would make these
-        # callers read the flows a second time.
+        # Call `on_change` before waiting threads can use the session, or they would read the flows twice.
         self._on_change(bridge)
         with self._changed:
             self._channels[bridge] = channel
@@ -453,7 +456,7 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def _translate_parse_errors(self, bridge: str) -> Iterator[None]:
-        """Turn MalformedReplyError into Unreachable."""
+        """Raise Unreachable if a reply from the switch cannot be parsed inside the `with` block."""
         try:
             yield
         except MalformedReplyError as error:

@@ -1,9 +1,9 @@
-"""Divide a flow dump into portions, so that the switch keeps forwarding packets during the dump.
+"""Split a large flow dump into small requests (portions), so that the switch keeps forwarding.
 
-On the userspace datapath, the same thread of ovs-vswitchd serves OpenFlow requests and reads packets from
-kernel devices. That thread forwards nothing while it lists 100,000 flows. A large bridge is therefore dumped
-table by table, and a large table is divided by some bits of the cookie. The portions cover all values of
-these bits, so the dump also includes the flows of other programs.
+On the userspace datapath, one thread of ovs-vswitchd both serves OpenFlow requests and reads packets from
+kernel devices. That thread forwards nothing while it lists 100,000 flows. The daemon therefore requests one
+table at a time, and splits a large table further with a cookie mask. Together, the requests match every
+possible cookie, so the dump includes the flows of other programs.
 """
 
 from __future__ import annotations
@@ -24,47 +24,49 @@ from vswitchctl.errors import ApplyError
 from vswitchctl.pipeline.cookies import RULE_BITS
 
 ALL_TABLES = 0xFF
-"""The table number that selects all tables (OFPTT_ALL, OpenFlow 1.4.1 section 7.3.4.1)."""
+"""In an OpenFlow request, this table number means all tables (OpenFlow 1.4.1 section 7.3.4.1)."""
 
 MAX_PORTION_FLOWS = 6000
-"""The maximum number of flows in one portion of a dump, if the cookies are evenly distributed.
+"""A large flow dump is split into requests that should each return at most this many flows.
 
-ovs-vswitchd lists this many flows in about 13 ms. Smaller portions would increase the total time, because
-ovs-vswitchd scans the whole table for each portion.
+The split is by cookie, so the limit holds only if the cookies are evenly distributed. ovs-vswitchd lists this
+many flows in about 13 ms. Smaller requests would increase the total time, because ovs-vswitchd scans the
+whole table for each request.
 """
 
 MAX_SPLIT_BITS = 8
-"""The maximum number of cookie bits that are used to divide a table into portions.
+"""The maximum number of bits in the cookie mask that splits a table's dump into smaller requests.
 
-The number is limited because ovs-vswitchd scans the whole table for each portion.
+Each bit doubles the number of requests, and ovs-vswitchd scans the whole table for each request.
 """
 
 _SPLIT_BITS = tuple(
     1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair
 )
-"""The cookie bits that divide a table into portions, in the order of their use.
+"""The cookie bits that can be masked to split a table's dump into smaller requests, in order of use.
 
-The bits come alternately from two cookie fields, the owner hash and the rule number.
+A cookie contains a rule number and the hash of a topology object's name. The list alternates between bits of
+the hash and bits of the rule number.
 """
 
 PAUSE_FRACTION = 0.5
-"""The pause between two portions of a dump, as a fraction of the time that the last reply took.
+"""After each request of a flow dump, the daemon pauses for this fraction of the reply time.
 
 During the pause, ovs-vswitchd forwards the packets that have queued up. A port's socket buffer holds a few
 hundred packets, which ovs-vswitchd forwards in less than 1 ms.
 """
 
 MAX_PAUSE = 0.01
-"""The maximum pause between two portions of a dump, in seconds.
+"""The daemon pauses for at most this many seconds between two requests of a flow dump.
 
-ovs-vswitchd runs its main loop a few hundred times in this period.
+The pause lets ovs-vswitchd forward packets. Its main loop runs a few hundred times in this period.
 """
 
 _MULTIPART_BODY = HEADER.size + 8
 
 
 class Portion(NamedTuple):
-    """A part of a flow dump, which has the flows in `table` whose cookies match `cookie` under `mask`."""
+    """The filter for one request of a flow dump: a table number, a cookie and a cookie mask."""
 
     table: int = ALL_TABLES
     cookie: int = 0
@@ -72,14 +74,14 @@ class Portion(NamedTuple):
 
 
 def portions(counts: Mapping[int, int]) -> list[Portion]:
-    """Divide a dump of all flows into portions. `counts` has the number of flows in each non-empty table."""
+    """Split a dump of all flows into small requests. `counts` maps each table to its number of flows."""
     if sum(counts.values()) <= MAX_PORTION_FLOWS:
         return [Portion()]
     return split_tables(counts, counts)
 
 
 def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
-    """Divide a dump of the given tables into portions. `counts` has the number of flows in each table."""
+    """Split a dump of `tables` into small requests. `counts` maps each table to its number of flows."""
     selected = {table: flows for table, flows in counts.items() if table in tables}
     return [portion for table, flows in sorted(selected.items()) for portion in _split_table(table, flows)]
 
@@ -93,7 +95,10 @@ def _split_table(table: int, flows: int) -> Iterator[Portion]:
 
 
 def add_table_counts(counts: dict[int, int], body: bytes) -> None:
-    """Add the flow count of each non-empty table in a multipart body. Raises MalformedReplyError."""
+    """Parse a table statistics reply, and store each table's number of flows in `counts`.
+
+    Empty tables are skipped. Raises MalformedReplyError.
+    """
     if len(body) % ofp.OFP_TABLE_STATS_SIZE:
         raise MalformedReplyError(
             f"a reply of {len(body)} bytes is not a valid list of ofp_table_stats structures"
@@ -105,7 +110,7 @@ def add_table_counts(counts: dict[int, int], body: bytes) -> None:
 
 
 def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> Iterator[bytes]:
-    """Yield the body of each multipart reply until the request with the xid `last` is complete.
+    """Yield the bodies of multipart replies, up to the final reply with the transaction ID `last`.
 
     Raises Unreachable if the switch does not reply, ApplyError if the switch refuses the request, and
     MalformedReplyError if a reply is invalid.
@@ -123,12 +128,11 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
 
 
 def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
-    """Request the portions of a flow dump one at a time, and yield the bodies of the replies.
+    """Send the requests of a flow dump one at a time, and yield the bodies of the replies.
 
-    ovs-vswitchd handles up to 50 requests before it polls its ports again (ofproto/connmgr.c), and then reads
-    32 packets from each port (NETDEV_MAX_BURST). To keep packets flowing, only one request is pending at a
-    time, and a pause follows each reply. The caller processes the bodies during the pause and while the
-    switch lists the next portion.
+    A pause follows each reply, so that the switch can forward packets. Otherwise, ovs-vswitchd would handle
+    up to 50 requests in a row (ofproto/connmgr.c), and then read only 32 packets from each port
+    (NETDEV_MAX_BURST). To save time, the caller parses each reply during the pause and the next request.
     """
     pause_end, pending_bodies = 0.0, deque[bytes]()
     for xid, portion in zip(channel.reserve(len(wanted)), wanted, strict=True):
@@ -147,7 +151,10 @@ def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float
 def dump_all_flows(
     channel: Channel, timeout: float, tables: Collection[int] | None = None
 ) -> Iterator[bytes]:
-    """Dump the flows of `tables`, or of all tables, in portions, and yield the bodies of the replies."""
+    """Dump flows in a series of small requests, and yield the bodies of the replies.
+
+    If `tables` is None, all tables are dumped.
+    """
     xid = channel.reserve(1).start
     channel.send([table_request(xid)])
     counts: dict[int, int] = {}

@@ -34,10 +34,10 @@ Result = TypeVar("Result")
 
 
 class RemoteTransports:
-    """Opens connections to the bridges of a remote switch.
+    """Opens OpenFlow connections to the bridges of a remote switch.
 
-    `sessions` maps each bridge to an address such as 'ssl:ADDRESS:PORT'. `directory` is the directory from
-    which `Identity` loads the TLS files.
+    `sessions` maps each bridge to an address such as 'ssl:ADDRESS:PORT'. `directory` contains the TLS
+    certificates and the private key.
     """
 
     def __init__(self, sessions: Mapping[str, str], directory: Path) -> None:
@@ -152,8 +152,7 @@ class TlsSocket:
 
     def shutdown(self, _how: int) -> None:
         """Shut down the socket for both reading and writing, because TLS has no half-closed connections."""
-        # SSLSocket.shutdown would discard the TLS state, and later reads would then return ciphertext as
-        # data.
+        # Bypass SSLSocket.shutdown, which discards the TLS state and lets later reads return ciphertext.
         socket.socket.shutdown(self._sock, socket.SHUT_RDWR)
 
     def close(self) -> None:

@@ -37,11 +37,11 @@ The meter's bands are not decoded, because desired and observed bands are compar
 
 @dataclass(frozen=True, slots=True)
 class ObservedMeters:
-    """The meters that exist in a bridge.
+    """The OpenFlow meters that exist in a bridge.
 
-    `owned` has the meters with IDs in vswitchctl's range. `foreign` has all other meters, except virtual
-    meters. `most` is the highest meter ID that the datapath accepts, or 0 if the datapath does not support
-    meters.
+    - `owned` holds the meters that vswitchctl manages, which it recognizes by their IDs.
+    - `foreign` holds the meters of other programs, without virtual meters such as OFPM_CONTROLLER.
+    - `most` is the highest meter ID that the datapath accepts, or 0 if meters are not supported.
     """
 
     owned: Mapping[int, MeterValue] = field(default_factory=dict)

@@ -23,11 +23,13 @@ Progress = Callable[[int], None]
 
 
 class NamedPorts:
-    """A replacement for `OvsdbDriver` for a switch without OVSDB access.
+    """A replacement for the OVSDB driver, for a switch that is reachable only through OpenFlow.
 
-    vswitchctl creates only flows and meters on such a switch, and records the bridges and ports in use only
-    in memory. `known` has the bridges that a topology used before the daemon started. The flows of these
-    bridges are deleted when no topology declares the bridges any more.
+    vswitchctl cannot create bridges or ports on the switch. This class only records in memory which existing
+    bridges and ports are in use.
+
+    `known` lists the bridges that were in use before the daemon started. The list lets the daemon delete its
+    flows from a bridge that has since been removed from the topology.
     """
 
     version = ""
@@ -116,7 +118,7 @@ class NamedPorts:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
             case Change(kind=Kind.BRIDGE, action=Action.REMOVE, key=str(name)):
-                # A bridge that is missing from `self.bridges` has been renamed, so its flows must stay.
+                # Keep the flows of a bridge that was only renamed: its old name is not in `self.bridges`.
                 if name in self.bridges:
                     self._clear(name)
                 self._used.bridges.pop(name, None)
@@ -148,7 +150,7 @@ class NamedPorts:
         self._openflow.apply_meters(bridge, {}, (), sorted(meters))
 
     def _look(self) -> ObservedOvs:
-        """Build the observed state of the bridges and ports. The caller must hold the lock."""
+        """Return the bridges and ports in use, with their port numbers. The caller must hold the lock."""
         bridges, ports = dict(self._used.bridges), dict(self._used.ports)
         ofports = {
             PortKey(bridge, name): number

@@ -50,10 +50,12 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
 
 
 def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
-    """Yield the fixed-size header of each record in a multipart reply, for an os-ken parser.
+    """Yield the fixed-size header of each record in a multipart reply, after checking its length.
 
-    The parsers of os-ken do not check lengths, and would spend most of their time on trailing properties that
-    vswitchctl does not use. `records` describes the arguments.
+    The headers can be passed to os-ken's parsers, which do not check lengths. The rest of each record is
+    omitted, because vswitchctl does not use it and it would take most of the parsing time.
+
+    `head` is the format of the header, and `place` is the index of its length field.
     """
     return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
 
@@ -70,8 +72,9 @@ class FlowFailure:
 class ObservedFlows:
     """The flows that exist in a bridge.
 
-    `owned` has the flows whose cookies mark them as flows of vswitchctl. `foreign` has the flows of other
-    programs. `learned` is the number of flows that learn actions have created.
+    - `owned` holds the flows that vswitchctl installed, which it recognizes by their cookies.
+    - `foreign` holds the flows that other programs installed.
+    - `learned` is the number of flows that the switch added with learn actions.
     """
 
     owned: FlowTable = field(default_factory=dict)
@@ -110,8 +113,8 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
 def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> ObservedFlows:
     """Parse the flows in multipart replies. Raises MalformedReplyError if a length is invalid.
 
-    `sent` has the flows that the bridge is expected to contain. To save memory, the result reuses the objects
-    in `sent` for all flows that match.
+    `sent` holds flows that the daemon has just installed. To save memory, the result shares these objects
+    instead of holding identical copies.
     """
     missing = dict(sent or {})
     owned: FlowTable = {}
@@ -138,7 +141,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        # The dictionary is replaced, because a dictionary does not release memory when its items are removed.
+        # Replace `missing` to free its memory, because a dictionary does not shrink when items are removed.
         absent, missing = list(missing), {}
         owned = sent | owned
         for key in absent:
@@ -147,7 +150,11 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
 
 _OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
-"""The first cookie byte of vswitchctl's flows, and the last two cookie bytes of learned flows."""
+"""Cookie bytes that show the origin of a flow.
+
+All of vswitchctl's cookies begin with the prefix. A cookie ends with the suffix if a learn action created the
+flow.
+"""
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
@@ -170,10 +177,10 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
-    """Return the end offset of the run of equally sized flow records that starts at `offset`.
+    """Return the offset at which a series of equally sized flow records ends in a reply.
 
-    The records of a run have the same total length and match length, so one call can unpack the whole run.
-    Runs are usually long, because the switch lists the flows of a table grouped by mask.
+    The series starts at `offset`. Its records have the same total length and the same match length, so they
+    can all be unpacked with one call. A series is usually long, because the switch groups flows by mask.
     """
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
@@ -231,16 +238,16 @@ class FlowDump:
         return (_parse_counted_flow(body, offset) for body in bodies for offset in _flow_offsets(body))
 
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
-        """Yield the flows whose cookies begin with one of the 6-byte prefixes in `owners`.
+        """Yield the flows that belong to the given topology objects, such as nodes.
 
-        The method uses an index to decompress only the replies that contain such flows.
+        `owners` identifies each object by the first 6 bytes of its flow cookies. Only the replies that
+        contain matching flows are decompressed.
         """
         numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
         return (flow for number in numbers for flow in self._select_flows(number, owners))
 
     def _select_flows(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
-        # The lock limits memory use. Without the lock, every concurrent query would hold a decompressed
-        # reply.
+        # To limit memory use, the lock lets only one query at a time hold a decompressed reply.
         with self._decompress_lock:
             body = zlib.decompress(self._deflated[number])
             return [

@@ -1,13 +1,14 @@
-"""The only module that overrides internals of os-ken. Review it before you raise os-ken's upper bound.
+"""Work around defects and slow code in version 4 of os-ken, the OpenFlow library.
 
-Each override addresses a defect or a measured cost of os-ken 4:
+Only this module overrides internals of os-ken. Review it before you allow a newer version of os-ken. Each
+override solves the problem listed beside it:
 
 - `_recv_loop`: the send thread of os-ken waits forever after the switch has closed the connection.
 - `_echo_request_loop`: the echo thread of os-ken keeps sleeping after the session has ended.
 - `_hello_failed`: os-ken only logs that the switch lacks OpenFlow 1.4.
 - `SessionApp.start`: os-ken always listens on TCP, but the daemon only makes outgoing connections.
-- `_parse`: os-ken converts every flow of a dump to objects, which is too slow (docs/design/pipeline.md). It
-  also trusts the length field of a packet-in, which Open vSwitch 3.1 lets overflow.
+- `_parse`: os-ken converts every flow of a dump to objects, which is too slow (docs/design/pipeline.md).
+  os-ken also trusts the length field of a packet-in, which can overflow in Open vSwitch 3.1.
 - `BufferedUnixSocket`: os-ken sets TCP_NODELAY, which fails on a Unix socket.
 - `_HandshakeLimit`: os-ken stores an unlimited number of port descriptions during the handshake.
 """
@@ -53,10 +54,11 @@ os-ken keeps all of this data in memory as objects. The descriptions of 65,000 p
 """
 
 ECHO_INTERVAL, MAX_UNANSWERED_ECHOES = scaled(2.0), 10
-"""The seconds between echo requests to a remote switch, and the number that may go unanswered.
+"""The keepalive settings for an OpenFlow session with a remote switch.
 
-The session is closed if more requests go unanswered. The limit is generous, because a switch does not reply
-for several seconds while it installs 100,000 flows.
+The daemon sends an echo request every ECHO_INTERVAL seconds. It closes the session if more than
+MAX_UNANSWERED_ECHOES requests get no reply. The limit is generous, because a switch does not reply for
+several seconds while it installs 100,000 flows.
 """
 
 
@@ -134,9 +136,9 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
             self.listener.session_up(self.bridge, self.send)
 
     def read(self, octets: int) -> bytes:
-        """Read `octets` bytes from the switch, or fewer bytes if the session ends.
+        """Read `octets` bytes directly from the switch's socket, or fewer bytes if the session ends.
 
-        Call this method only between os-ken's own reads, which stop at the end of a message.
+        os-ken reads from the same socket, so call this method only after os-ken has read a whole message.
         """
         data = bytearray()
         with contextlib.suppress(OSError):
@@ -147,7 +149,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         return bytes(data)
 
     def _echo_request_loop(self) -> None:
-        """Send echo requests until the session ends. os-ken's own loop would keep sleeping after that."""
+        """Send periodic echo requests. Unlike os-ken's version, return as soon as the session ends."""
         while self.max_unreplied_echo_requests and not self._over.wait(ECHO_INTERVAL):
             if len(self.unreplied_echo_requests) > self.max_unreplied_echo_requests:
                 self.close()
@@ -210,7 +212,7 @@ class _HandshakeLimit:
 
 @ofproto_parser.register_msg_parser(ofproto_v1_4.OFP_VERSION)  # type: ignore[untyped-decorator]
 def _parse(datapath: Any, version: int, kind: int, length: int, xid: int, buf: bytearray) -> Any:
-    """Offer a raw OpenFlow 1.4 message to the listener, and let os-ken parse only unhandled messages."""
+    """Pass a raw OpenFlow 1.4 message to the driver. If the driver declines it, let os-ken parse it."""
     if isinstance(datapath, SwitchDatapath) and datapath.state == MAIN_DISPATCHER:
         message = bytes(buf[:length])
         message += datapath.read(_count_overflow_bytes(message))

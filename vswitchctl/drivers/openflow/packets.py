@@ -34,16 +34,16 @@ MAX_QUEUED_PACKET_INS = 1024
 """The maximum number of queued packet-ins. About this many arrive in one second at the rate limit."""
 
 RATE, BURST = 1000, 50
-"""The packet rate per second and the burst size for packet-ins to which no tenant's meter applies.
+"""The default rate limit for packet-ins, in packets per second, and its burst size.
 
-Each bridge has its own limit. Linux limits ICMP messages to the same values (icmp_msgs_per_sec and
-icmp_msgs_burst in ip-sysctl.rst).
+The limit applies on each bridge to the packet-ins that no per-tenant meter covers. Linux limits ICMP messages
+to the same values (icmp_msgs_per_sec and icmp_msgs_burst in ip-sysctl.rst).
 """
 
 PACKET_OUT_XID = 0x80000000
-"""All packet-outs use this transaction ID, because no caller waits for their errors.
+"""All packet-outs share this transaction ID, because the daemon never waits for a reply to them.
 
-The value is higher than the transaction ID of any other request.
+Ordinary requests always have lower transaction IDs.
 """
 
 _PACKET_IN2 = 30
@@ -57,7 +57,7 @@ Send = Callable[[str, bytes], None]
 
 
 def limit(xid: int, modify: bool) -> bytes:
-    """Build the message that adds or modifies the controller meter, the default limit for packet-ins."""
+    """Build the message that adds or modifies the meter with the default rate limit for packet-ins."""
     return set_meter(xid, ofp.OFPM_CONTROLLER, meters.packets(RATE, BURST), exists=modify)
 
 
@@ -87,9 +87,9 @@ def is_packet_in(kind: int, data: bytes) -> bool:
 
 
 def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
-    """Parse an NXT_PACKET_IN2 message from a flow of vswitchctl.
+    """Parse a packet-in (NXT_PACKET_IN2) that one of vswitchctl's flows sent to the daemon.
 
-    Return None if the message is malformed or is any other packet-in.
+    Return None if the message is malformed, has a different format, or comes from another program's flow.
     """
     try:
         properties = dict(_parse_properties(data[HEADER.size + 8 :]))
@@ -111,9 +111,9 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
 
 
 def _read_tenant_key(data: bytes) -> bytes:
-    """Return the tenant key under which a packet-in is queued, or b"" if the message names no tenant.
+    """Return the bytes that identify the tenant of a packet-in, or b"" if it has no tenant.
 
-    The function does not parse the match fields of the packet-in.
+    The daemon uses the result to queue each tenant's packets separately. The match fields are not parsed.
     """
     try:
         userdata = dict(_parse_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
@@ -160,10 +160,10 @@ def _parse_fields(data: bytes) -> Iterator[tuple[str, int]]:
 
 
 class PacketIns:
-    """A queue of packet-ins, with a thread that handles the queued packets.
+    """A queue of packet-ins, with a worker thread that handles the queued packets.
 
-    Only that thread calls `handle`, which returns the replies to a packet-in. `send(bridge, message)` sends a
-    packet-out.
+    - `handle(packet)` returns the frames to send in reply. Only the worker thread calls it.
+    - `send(bridge, message)` sends a packet-out to the switch.
     """
 
     def __init__(self, handle: Handler, send: Send) -> None:
@@ -174,7 +174,7 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: dict[int, Callable[[PacketIn], None]] = {}
-        """If an opcode has a listener in this mapping, its packet-ins bypass the default handler."""
+        """Callbacks that replace the default handler for certain kinds of packet-in, keyed by opcode."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 

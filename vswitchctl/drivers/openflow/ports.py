@@ -19,11 +19,14 @@ _PORT = Struct(ofp.OFP_PORT_PACK_STR)
 _STATS = Struct(ofp.OFP_PORT_STATS_PACK_STR)
 
 _UNKNOWN = 2**64 - 1
-"""The value of a counter that a port does not support."""
+"""A switch reports this value for a port counter that it does not support."""
 
 
 def parse_port_status(data: bytes) -> tuple[str, bool] | None:
-    """Return the name of a modified port and whether it is up. Return None for any other message."""
+    """Parse a port status message, and return the port's name and whether the port is up.
+
+    Return None if the message is truncated, or if it reports an added or deleted port.
+    """
     if len(data) < ofp.OFP_PORT_STATUS_SIZE or is_port_added_or_deleted(data):
         return None
     port = parser.OFPPort.parser(data[: ofp.OFP_PORT_STATUS_SIZE], ofp.OFP_PORT_STATUS_DESC_OFFSET)

@@ -1,8 +1,8 @@
-"""Install flows in one atomic bundle, or in a pipelined series of bundles if the bridge is empty.
+"""Install flows in one atomic OpenFlow bundle, or in a series of bundles if the bridge is empty.
 
-Flow-mod messages are encoded in bulk. Flows of equal lengths share a message template, which is repeated to
-form a buffer. Each strided copy then fills in the same byte of all messages. This method is about three times
-as fast as packing each message with `struct`.
+Flow-mod messages of equal size are encoded together. A buffer is first filled with copies of a message
+template. One slice assignment then sets a given byte in every message at once. This method is about three
+times as fast as packing each message with `struct`.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
 _ADD, _DELETE_STRICT = 0, 4
-"""The commands from ofp_flow_mod_command that the driver uses.
+"""The two flow-mod commands (ofp_flow_mod_command) that the driver uses.
 
-An add command replaces an existing flow with the same key, including its cookie and counters. The driver
-avoids the modify command, which would keep the old counters and the cookie of the flow's previous owner.
+To change a flow, the driver adds it again. The new flow replaces the flow with the same table, priority and
+match. The modify command is avoided, because it would keep the old flow's counters and cookie.
 """
 
 _ANY = b"\xff" * 12
@@ -55,21 +55,26 @@ MAX_MESSAGE_BYTES = 0xFFFF
 """The maximum size of an OpenFlow message, whose length field has 16 bits."""
 
 _MAX_SMALL_BATCH = 16
-"""Up to this many flow-mods are encoded one at a time. Larger batches are encoded with strided copies."""
+"""Up to this many flow-mods are encoded one by one. A larger batch is encoded in bulk."""
 
 Mod = tuple[FlowKey, FlowValue | None]
-"""The key and the value of a flow to add. The value None means that the flow is deleted."""
+"""One flow to add or delete, as a pair of key and value.
+
+The key encodes the table, priority and match. The value encodes the cookie, timeouts, flags and instructions.
+To delete the flow, use the value None.
+"""
 
 Shape = tuple[bool, int, int]
-"""The properties that determine the layout of a flow-mod message.
+"""The criteria for grouping flow-mods that can be encoded from the same message template.
 
-The items are whether the message deletes a flow, the length of the flow's key, and the length of the flow's
-value.
+- The first item is true if the message deletes a flow.
+- The second item is the encoded length of the table, priority and match.
+- The third item is the encoded length of the cookie, timeouts, flags and instructions.
 """
 
 
 def sort_by_shape(mods: Iterable[Mod]) -> list[Mod]:
-    """Sort flow-mods for bulk encoding, with additions before deletions and then by key and value length."""
+    """Sort flow-mods by size, so that they can be encoded in bulk. Additions come before deletions."""
     shapes: defaultdict[Shape, list[Mod]] = defaultdict(list)
     for mod in mods:
         key, value = mod
@@ -83,9 +88,10 @@ def _shape(mod: Mod) -> Shape:
 
 
 def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
-    """Yield the layout, start index and end index of each run of flow-mods with the same layout.
+    """Find the groups of adjacent flow-mods that can be encoded from the same message template.
 
-    `mods` must have been sorted with `sort_by_shape`.
+    Yield each group's `Shape` (operation and sizes), start index and end index. `mods` must have been sorted
+    with `sort_by_shape`.
     """
     start = 0
     while start < len(mods):
@@ -123,7 +129,10 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
 
 
 class _Span(NamedTuple):
-    """A range of bytes that is copied from a flow's key or value to the offset `to` in a flow-mod."""
+    """The position of one field that is copied from an encoded flow into a flow-mod message.
+
+    `start` is the byte offset in the source, and `to` is the byte offset in the message.
+    """
 
     to: int
     start: int
@@ -131,9 +140,10 @@ class _Span(NamedTuple):
 
 
 class _FlowMod:
-    """A message template for all flow-mods with the same key length and value length.
+    """A template for flow-mod messages with a given match length and instruction length.
 
-    If the value length is 0, the message is a strict delete that matches only flows of vswitchctl.
+    If `value_length` is 0, the message is a strict delete. Its cookie mask protects the flows of other
+    programs.
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
@@ -207,14 +217,14 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
 
 
 FLOWS_PER_BUNDLE = 500
-"""The number of flows in each bundle when an empty bridge is filled.
+"""The number of flows per OpenFlow bundle when flows are first installed in an empty bridge.
 
-The switch applies one bundle while the driver sends the next bundle. With 4,000 flows in each bundle,
+The switch applies one bundle while the driver sends the next bundle. With larger bundles of 4,000 flows,
 ovs-vswitchd takes 10% longer.
 """
 
 SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
-"""This many flows are sorted by message layout at a time, so that each bundle needs few templates."""
+"""Flows are sorted by size in batches of this many, because equally sized flows encode faster."""
 
 MAX_BUNDLE_ATTEMPTS = 5
 """The maximum number of attempts to commit a bundle. Each retry omits the flows that were refused.
@@ -240,9 +250,8 @@ def program(
 ) -> list[FlowFailure]:
     """Add and delete flows. Skip the flows that the switch refuses, and return them as failures.
 
-    Set `blank` if the bridge has no flows yet, so that the flows are sent in several bundles. Raises
-    Unreachable if the session is lost, and ApplyError if the switch reports an error that belongs to no
-    single flow.
+    Set `blank` if the bridge has no flows yet. The flows are then sent in several bundles, which is faster.
+    Raises Unreachable if the session is lost, and ApplyError if the switch refuses a bundle as a whole.
     """
     mods: Iterable[Mod] = chain(add.items(), ((key, None) for key in remove))
     failures: list[FlowFailure] = []
@@ -256,7 +265,10 @@ def program(
 
 
 def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
-    """Return the sorted flow-mods that fit into an OpenFlow message, and a failure for each other flow."""
+    """Filter out the flows that are too long for an OpenFlow message.
+
+    Return the remaining flow-mods, sorted for bulk encoding, and a failure for each oversized flow.
+    """
     mods = sort_by_shape(some)
     if all(_length(shape) <= MAX_MESSAGE_BYTES for shape, _, _ in _runs(mods)):
         return mods, []
@@ -265,13 +277,13 @@ def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
 
 
 class _InitialFill:
-    """Fills an empty bridge with a stream of bundles, without waiting for replies between the bundles.
+    """Installs the flows of an empty bridge in a series of bundles, without waiting between bundles.
 
-    Each bundle is sorted and encoded while the switch applies the previous bundle.
+    Each bundle is encoded while the switch applies the previous bundle.
 
-    `last` collects the flows of table 0, which the caller sends in one final bundle. Packets enter the
-    pipeline at table 0 (OpenFlow 1.4.1 section 5.1), so no packet passes through incomplete tables.
-    Otherwise, an allow rule could take effect before a deny rule, because longer matches are sent later.
+    Packets must not pass through half-filled tables, where an allow rule could be installed before a deny
+    rule. All packets start at table 0 (OpenFlow 1.4.1 section 5.1), so the flows of table 0 are held back in
+    the attribute `last`. The caller sends them in one final bundle.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
@@ -394,7 +406,7 @@ def _send_unbundled(channel: Channel, mods: Sequence[Mod], timeout: float) -> Re
 def _collect_errors(channel: Channel, first: int, count: int, replies: Iterator[Reply]) -> Refused:
     """Map the index of each refused flow-mod to the switch's error message.
 
-    Raises ApplyError if the switch reported errors, but no error belongs to a flow.
+    Raises ApplyError if the switch refused the bundle without refusing any particular flow.
     """
     refused: Refused = {}
     bundle_error = ""

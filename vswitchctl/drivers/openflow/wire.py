@@ -21,11 +21,11 @@ from vswitchctl.model.meter import MeterValue
 VERSION: int = ofp.OFP_VERSION
 
 HEADER = Struct(ofp.OFP_HEADER_PACK_STR)
-"""The header of a message has its version, type, length and xid."""
+"""The binary format of the OpenFlow header: version, message type, length and transaction ID."""
 
 
 class MessageType(IntEnum):
-    """The types of the messages that the driver handles as bytes."""
+    """The OpenFlow message types that the driver encodes or recognizes itself, without os-ken."""
 
     ERROR = ofp.OFPT_ERROR
     EXPERIMENTER = ofp.OFPT_EXPERIMENTER
@@ -55,10 +55,10 @@ WHOLE_COOKIE = 0xFFFFFFFFFFFFFFFF
 """The mask for an exact match of the cookie."""
 
 BUFFER_BYTES = 1 << 18
-"""Bulk messages are encoded in buffers of this many bytes.
+"""Large batches of OpenFlow messages are encoded in buffers of this many bytes.
 
-The size is small enough for the CPU cache, and large enough for os-ken's send queue, which holds only 16
-buffers.
+A buffer of this size fits into the CPU cache. Much smaller buffers would quickly fill os-ken's send queue,
+which holds only 16 buffers.
 """
 
 _NXT_CT_FLUSH_ZONE, _NXPIF_NXT_PACKET_IN2 = 29, 2
@@ -80,21 +80,22 @@ def message(kind: MessageType, xid: int, body: bytes = b"") -> bytes:
 
 
 def flow_request(xid: int, table: int = ofp.OFPTT_ALL, cookie: int = 0, mask: int = 0) -> bytes:
-    """Build a request for the flows of a table whose cookies match `cookie` under `mask`.
+    """Build a request that dumps flows, filtered by table and by masked cookie.
 
-    The switch has an index for exact cookie matches, so the driver sends one request for each changed cookie.
+    The switch has an index of cookies, so a request for one exact cookie is fast. The driver therefore reads
+    changed flows with one request per cookie.
     """
     body = pack(">HH4xB3xII4xQQ", ofp.OFPMP_FLOW, 0, table, ofp.OFPP_ANY, ofp.OFPG_ANY, cookie, mask)
     return message(MessageType.MULTIPART_REQUEST, xid, body + _EMPTY_MATCH)
 
 
 def barrier(xid: int) -> bytes:
-    """Request a reply after the switch has processed all earlier messages."""
+    """Build a barrier request, to which the switch replies after it has processed all earlier messages."""
     return _serialize(xid, parser.OFPBarrierRequest(_PROTOCOL))
 
 
 def bundle_control(xid: int, bundle: int, request: Bundle) -> bytes:
-    """Open, commit or discard an atomic bundle."""
+    """Build the message that opens, commits or discards an atomic OpenFlow bundle."""
     return _serialize(xid, parser.OFPBundleCtrlMsg(_PROTOCOL, bundle, request, ATOMIC_ORDERED, []))
 
 
@@ -139,7 +140,10 @@ def delete_meter(xid: int, meter_id: int) -> bytes:
 
 
 def set_config(xid: int) -> bytes:
-    """Request whole packets in packet-ins. This also enables packet-ins for a management session."""
+    """Build the message that makes the switch include the whole packet in each packet-in.
+
+    A connection to a bridge's management socket receives no packet-ins until it has sent this message.
+    """
     return _serialize(xid, parser.OFPSetConfig(_PROTOCOL, miss_send_len=ofp.OFPCML_NO_BUFFER))
 
 
@@ -159,9 +163,9 @@ def set_packet_in_format(xid: int) -> bytes:
 
 
 class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
-    """A wrapper that passes already encoded meter bands through os-ken.
+    """A wrapper that makes os-ken copy already encoded meter bands into a message unchanged.
 
-    Only the switch validates the bands.
+    The bands are not validated until they reach the switch.
     """
 
     def __init__(self, data: bytes) -> None:
@@ -180,9 +184,10 @@ def set_meter(xid: int, meter_id: int, value: MeterValue, *, exists: bool) -> by
 
 
 def forward_meter_mods(xid: int) -> bytes:
-    """Subscribe to the changes that other controllers make to meters.
+    """Build the message that subscribes to meter changes made by other controllers.
 
-    The property for the master role also applies to the equal role (OpenFlow 1.4.1 section 7.3.10).
+    The message names the controller role "master", but that setting covers the role "equal" too (OpenFlow
+    1.4.1 section 7.3.10).
     """
     reasons = parser.OFPAsyncConfigPropReasons(
         ofp.OFPACPT_REQUESTFORWARD_MASTER, mask=1 << ofp.OFPRFR_METER_MOD
@@ -191,6 +196,9 @@ def forward_meter_mods(xid: int) -> bytes:
 
 
 def monitor_request(xid: int, monitor: int) -> bytes:
-    """Subscribe to changes of flows. The switch abbreviates the changes that this session has made."""
+    """Build the flow monitor request that subscribes to added, modified and deleted flows.
+
+    For the subscriber's own changes, the switch sends only a short notification without details.
+    """
     flags = ofp.OFPFMF_ADD | ofp.OFPFMF_REMOVED | ofp.OFPFMF_MODIFY
     return _serialize(xid, parser.OFPFlowMonitorRequest(_PROTOCOL, monitor_id=monitor, monitor_flags=flags))

@@ -49,9 +49,9 @@ def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
 
 
 def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState:
-    """Return the state of a bond and its members, as ovs-vswitchd reports it.
+    """Return the state of a bond and its member interfaces, as ovs-vswitchd reports it.
 
-    ovs-vswitchd identifies the active member by its MAC address.
+    ovs-vswitchd identifies the active interface by its MAC address.
     """
     active = optional_value(row.bond_active_slave)
     by_name = {interface.name: interface for interface in interfaces}
@@ -73,11 +73,13 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
 
 
 def link_down_status(interfaces: Iterable[Any]) -> bool | None:
-    """Return the link status of a port or bond, in the encoding of `ObservedOvs.down`.
+    """Return whether a port or bond has lost its link. The first matching case applies.
 
-    The result is None if any device has a link. Otherwise, the result is True if a device is down, and False
-    if a device is missing. A missing device has no link state and the OpenFlow port number -1. Such a device
-    may still appear, for example after a boot.
+    - The result is None if at least one network device has a link.
+    - The result is True if a device exists but its link is down.
+    - The result is False if a device does not exist yet, for example just after a boot. Open vSwitch reports
+      the OpenFlow port number -1 for a missing device.
+    - The result is None if Open vSwitch has reported no state.
     """
     states = {optional_value(interface.link_state) for interface in interfaces}
     if "up" in states:

@@ -64,7 +64,10 @@ class SetBridgeCommand(ChangeCommand):
 
 
 def _set_listener(rows: RowIndex, bridge: Any, target: str) -> None:
-    """Remove all controllers except the listener for a remote daemon, which is added if it is missing."""
+    """Make a bridge listen for OpenFlow connections at `target`, and remove its other controllers.
+
+    A vswitchctl daemon on another host connects to that address. An empty `target` removes all controllers.
+    """
     listeners = [controller for controller in bridge.controller if controller.target == target]
     if target and not listeners:
         listeners = [rows.insert("Controller", target=target)]

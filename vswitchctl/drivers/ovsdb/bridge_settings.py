@@ -21,8 +21,8 @@ def datapath_id(owner: Owner, bridge: str) -> str:
     By default, Open vSwitch derives the ID from the lowest MAC address among the ports. Whenever the ID
     changes, ovs-vswitchd drops the bridge's OpenFlow connections (ofproto_set_datapath_id).
 
-    The ID of an underlay bridge does not depend on the owner, because several topologies share that bridge
-    and its owner can change.
+    The stable ID is a hash of the names of the topology, the node and the bridge. Several topologies share
+    the underlay bridge that carries tunnels, so its ID depends only on the bridge name.
     """
     scope = "underlay" if carries_tunnels(owner) else owner.text
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
@@ -31,7 +31,7 @@ def datapath_id(owner: Owner, bridge: str) -> str:
 def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
     """Return the entries of Bridge.other_config that vswitchctl manages. Users may set other keys."""
     config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
-    # A bridge that holds a bond must forward the same frames as any other uplink, including BPDUs.
+    # A bonded uplink passes through its own bridge, which must forward BPDUs as a plain uplink does.
     return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
 
 

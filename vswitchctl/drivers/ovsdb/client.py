@@ -1,8 +1,8 @@
-"""Implement an OVSDB client (RFC 7047) whose thread maintains a replica and sends transactions.
+"""Implement an OVSDB client (RFC 7047) that maintains a local copy (replica) of a database.
 
-Other threads read the replica while they hold `lock`, and submit transactions through ovsdbapp's queue. Every
-wait of a caller has a timeout, and the lock is not held during a wait. The library `ovs` reconnects
-automatically.
+A background thread updates the replica and sends the transactions that callers have queued. Callers must hold
+the client's `lock` to read the replica. A caller always waits with a timeout, and without holding the lock.
+The library `ovs` reconnects automatically.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from vswitchctl.errors import Unreachable, VswitchctlError
 LOG = logging.getLogger(__name__)
 
 MIN_BACKOFF_MS = 1000
-"""The client waits this many milliseconds before it reconnects. ovs/reconnect.py allows no less."""
+"""The delay in milliseconds before reconnecting, which is the minimum that ovs/reconnect.py allows."""
 
 
 class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
@@ -46,14 +46,14 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
         use_poll()
         use_quick_rows()
         schema.register_all()
-        # Any member of a cluster can serve this client, because followers forward writes to the leader.
+        # The client need not connect to the Raft leader, because followers forward writes to the leader.
         super().__init__(remote, schema, leader_only=False)
         self._session = adopt(self._session, max_bytes)
         self._session.reconnect.set_backoff(MIN_BACKOFF_MS, max_backoff_ms)
         self.identity = identity
 
     def cooperative_yield(self) -> None:
-        """Do nothing. ovsdbapp would sleep here after every row, which only green threads need."""
+        """Skip the sleep that ovsdbapp performs after every row, because only green threads need it."""
 
     def run(self) -> bool:
         with self.identity.shown():
@@ -105,10 +105,10 @@ class Client(connection.Connection):  # type: ignore[misc]
         raise NotImplementedError
 
     def refusal(self, txn: idl.Transaction) -> VswitchctlError:
-        """Return the error for a transaction that the server has refused.
+        """Return the exception for a refused transaction that may succeed on a retry.
 
-        The caller raises the error unless a concurrent change arrives and justifies a retry. If no concurrent
-        change could have caused the refusal, this method raises the error itself.
+        The caller retries if it receives another client's change in time, and raises the exception otherwise.
+        If a retry cannot help, this method raises the exception immediately.
         """
         raise NotImplementedError
 
@@ -138,9 +138,10 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.txns.task_done()
 
     def block(self, until: float | None = None) -> None:
-        """Wait for data from the server, without holding the lock.
+        """Wait for data from the database server, without holding the lock.
 
-        The wait also ends at the time `until` or, if `until` is None, when a transaction is queued.
+        `until` is a deadline for the wait. Without a deadline, a newly queued transaction interrupts the
+        wait.
         """
         poller = Poller()
         self.idl.wait(poller)

@@ -1,7 +1,7 @@
-"""Provide the row index and the ownership checks that the bridge and port commands share.
+"""Provide the shared code of the OVSDB commands that change bridges and ports.
 
-ovsdbapp's own commands for bridges and ports do not check a row's owner. They also search the tables for each
-name, so the cost of a transaction would grow with the square of the number of ports.
+The library ovsdbapp has similar commands, but they do not check whether vswitchctl manages a row. They also
+scan a table for each name, so the cost of a transaction would grow with the square of the number of ports.
 """
 
 from __future__ import annotations
@@ -44,12 +44,15 @@ class RowIndex:
         return self.insert("Interface", name=name, external_ids={})
 
     def delete_port(self, name: str) -> None:
-        """Delete a port that no bridge will refer to, and release its name and its interfaces' names."""
+        """Delete a port, and make the names of the port and its interfaces available for reuse.
+
+        The caller must detach the port from its bridge, or delete the bridge.
+        """
         port, _ = self.ports.pop(name)
         self.interfaces.difference_update(interface.name for interface in port.interfaces)
         if port.qos:
-            # The database checks references before it garbage-collects the port. A remaining reference would
-            # prevent the deletion of the QoS row in the same transaction.
+            # Detach the QoS row from the port, so that the same transaction can delete the QoS row.
+            # OVSDB checks a port's references before it garbage-collects the port.
             port.qos = []
         else:
             port.delete()
@@ -61,7 +64,10 @@ class RowIndex:
 
 
 class IndexRowsCommand(Command):
-    """Builds the `RowIndex` for the later commands. This command runs first in each transaction attempt."""
+    """Indexes the bridges and ports by name at the start of each attempt of a transaction.
+
+    The remaining commands of the transaction look up their rows in this index.
+    """
 
     def __init__(
         self, api: DatabaseApi, read_snapshot: Callable[[], Snapshot], changes: Sequence[Change]
@@ -74,10 +80,11 @@ class IndexRowsCommand(Command):
 
 
 class ChangeCommand(Command):
-    """Writes one change. The result is a `Failure` if the command refuses the change, and None otherwise.
+    """The base class of the OVSDB commands that create, update or delete one bridge or port.
 
-    A refusal does not abort the transaction. A command verifies the columns that its decision depends on, so
-    that a concurrent edit causes another attempt.
+    If the change is not allowed, the command's result is a `Failure`, and the rest of the transaction
+    continues. On success, the result is None. A command calls `verify` on the columns that it relies on, so
+    that the transaction is retried if another client edits them.
     """
 
     def __init__(self, index: IndexRowsCommand, change: Change) -> None:
@@ -96,9 +103,10 @@ class ChangeCommand(Command):
         raise NotImplementedError
 
     def require_owned(self, row: Any, description: str) -> None:
-        """Raise Conflict unless the row belongs to the previous or the new owner named in the change.
+        """Raise Conflict if the row is unmanaged or belongs to an unrelated topology object.
 
-        The row may already have the new owner if the transaction is being retried.
+        A change can transfer a bridge or port from one topology object to another. Both objects are accepted,
+        because an earlier attempt of the transaction may already have transferred the row.
         """
         row.verify("external_ids")
         owner = row_owner(row)
@@ -113,9 +121,9 @@ class ChangeCommand(Command):
 
 
 class IncrementNextCfgCommand(Command):
-    """Requests a confirmation of the transaction from ovs-vswitchd.
+    """Increments `next_cfg`, so that the daemon can detect when ovs-vswitchd has applied a transaction.
 
-    The result is the number that ovs-vswitchd will write to `cur_cfg`, or None if nothing has changed.
+    The result is the number that ovs-vswitchd will then write to `cur_cfg`, or None if nothing has changed.
     """
 
     def run_idl(self, txn: Any) -> None:
@@ -131,7 +139,7 @@ def root_row(tables: Any) -> Any:
 
 
 def not_managed(description: str) -> Conflict:
-    """Return the error for an object that has no ownership mark."""
+    """Return the error for an existing bridge, port or interface that vswitchctl does not manage."""
     return Conflict(
         f"{description} already exists and is not managed by vswitchctl",
         "choose another name, or delete the existing object yourself",

@@ -59,7 +59,10 @@ _COMMANDS: Final[Mapping[tuple[Action, Kind], type[ChangeCommand]]] = {
 }
 
 _ORDER: Final = (DeletePortCommand, DeleteBridgeCommand, SetBridgeCommand, SetPortCommand)
-"""A port is deleted before its bridge, and before another bridge gets a port with the same name."""
+"""The order of the commands in a transaction.
+
+Ports are deleted before bridges. All deletions come first, so that a new port can reuse a deleted name.
+"""
 
 
 class OvsdbDriver:
@@ -69,11 +72,10 @@ class OvsdbDriver:
     The class is thread-safe.
 
     - `remote` is an address such as 'unix:/run/openvswitch/db.sock', or a function that returns the address.
-    - `on_change` is called in another thread whenever the replica changes, connects or disconnects.
-    - `on_transaction` is called in the caller's thread after each transaction. It receives the duration in
-      seconds and whether the transaction succeeded.
-    - `topologies` limits the driver to the objects of these topologies, for a switch that another vswitchctl
-      may also use. None means all topologies.
+    - `on_change` runs in a background thread when the database changes or the connection opens or closes.
+    - `on_transaction(seconds, succeeded)` runs in the caller's thread after each transaction.
+    - `topologies` names the topologies to manage if several vswitchctl daemons share the switch. None means
+      all topologies.
     - `pki_dir` contains the client certificate for a TLS connection.
     """
 
@@ -131,11 +133,11 @@ class OvsdbDriver:
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
         """Apply changes to bridges and ports, and return a failure for each refused change.
 
-        The changes are written in one transaction, which is split only to isolate a bad row. This method does
-        not wait for ovs-vswitchd to apply the changes. Use `wait_ofports` or `wait_applied` for that.
+        The changes are written in one transaction. If the database rejects a row, the changes are retried in
+        smaller transactions to find that row. To wait until ovs-vswitchd has applied the changes, call
+        `wait_ofports` or `wait_applied` afterwards.
 
-        Raises Unreachable. Some changes may have been applied in that case, so the caller must read the state
-        again.
+        If Unreachable is raised, some changes may have been stored, so the caller must read the state again.
         """
         failures = self._delete_queues(changes)
         if failures:
@@ -161,8 +163,8 @@ class OvsdbDriver:
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
         """Delete the tc queues of ports that are being removed or no longer need queues.
 
-        Return a failure for each port whose queues Open vSwitch does not delete in time. `holds_queues`
-        explains why this separate step is needed.
+        This step needs its own transaction, because Open vSwitch deletes the queues only while the port
+        exists without a QoS row. Return a failure for each port whose queues are not deleted in time.
         """
         port_changes = [
             change for change in changes if change.kind is Kind.PORT and _must_clear_queues(change)
@@ -190,10 +192,10 @@ class OvsdbDriver:
         ]
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """Return the OpenFlow port number that each new port will request. Raises Unreachable.
+        """Predict the OpenFlow port numbers of the ports that the changes add. Raises Unreachable.
 
-        A port that already exists on another bridge is omitted. ovs-vswitchd assigns a different number if
-        the requested number is in use by then.
+        A port that already exists on another bridge is omitted. If a predicted number is taken before the
+        port is created, ovs-vswitchd assigns a different number.
         """
         snapshot = self._current_snapshot()
         numbering = OfportAllocator(snapshot.observed.ofports)
@@ -209,11 +211,11 @@ class OvsdbDriver:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Wait until each port has an OpenFlow port number or an error, and return the numbers.
+        """Wait until ovs-vswitchd has assigned OpenFlow port numbers to the ports, and return them.
 
-        The wait ends after `timeout` seconds. It skips ports that are not in the database because they were
-        refused or removed. The wait also lasts until ovs-vswitchd has applied the last transaction, because
-        earlier numbers and errors may be outdated.
+        The method first waits until ovs-vswitchd has applied the last transaction, because older numbers may
+        be outdated. It does not wait for ports that have an error or are not in the database. The whole wait
+        lasts at most `timeout` seconds.
 
         `read().errors` explains why a port has no number. Raises Unreachable.
         """
@@ -255,9 +257,9 @@ class OvsdbDriver:
             return read_queues(self._database.remote, bridges)
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
-        """Apply the NAT timeouts to the given conntrack zones, and remove them from all other zones.
+        """Apply vswitchctl's UDP timeouts for NAT to exactly the given conntrack zones.
 
-        `zones` is keyed by datapath type. Raises Unreachable and ApplyError.
+        `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
         """
         return set_zone_timeouts(self._database.remote, zones, self._pki_dir)
 
@@ -266,15 +268,15 @@ class OvsdbDriver:
         self._database.close()
 
     def _progress(self) -> tuple[int, bool]:
-        """Return the replica's sequence number, and whether ovs-vswitchd has applied our last write.
+        """Return the database's change counter, and whether ovs-vswitchd has applied the last write.
 
-        This method avoids building a snapshot, because ovs-vswitchd updates the database several times while
-        it applies a transaction. Raises Unreachable.
+        This check is cheap, because it parses no bridges or ports. It runs often, because ovs-vswitchd
+        updates the database several times while it applies a transaction. Raises Unreachable.
         """
         self._database.require_contact()
         with self._database.lock:
             root = root_row(self._api.tables)
-            # A recreated database restarts its counters at 0, so never wait for a value above `next_cfg`.
+            # Limit the awaited `cur_cfg` to `next_cfg`, because both restart at 0 in a recreated database.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
@@ -287,14 +289,17 @@ class OvsdbDriver:
             return self._refresh()
 
     def _refresh(self) -> Snapshot:
-        """Return the snapshot, and rebuild it if it is outdated. The caller must hold the replica's lock."""
+        """Return an up-to-date snapshot of bridges and ports. The caller must hold the database lock."""
         seqno = self._database.seqno
         if self._snapshot is None or self._snapshot.seqno != seqno:
             self._snapshot = self._reader.snapshot(self._database.idl.tables, seqno)
         return self._snapshot
 
     def _snapshot_for_writing(self) -> Snapshot:
-        """Return the current snapshot of the locked replica. Raises Unreachable if the database is empty."""
+        """Return the snapshot of bridges and ports on which a transaction is based.
+
+        The caller must hold the database lock. Raises Unreachable if the database is empty.
+        """
         if root_row(self._api.tables) is None:
             raise Unreachable(
                 f"Open vSwitch's database at {self._database.remote} is empty",
@@ -319,7 +324,10 @@ class OvsdbDriver:
         return [command.result for command in commands if command.result is not None], refusal
 
     def _commit(self, commands: Sequence[Command]) -> TransactionRefused | None:
-        """Commit the commands, and record the value of `next_cfg` for which `wait_applied` must wait."""
+        """Commit the commands in one transaction, and return the database's error, if any.
+
+        The new value of `next_cfg` is saved to detect later when ovs-vswitchd has applied the transaction.
+        """
         next_cfg = IncrementNextCfgCommand(self._api)
         try:
             self._database.commit([*commands, next_cfg])
@@ -331,11 +339,13 @@ class OvsdbDriver:
 
 
 def _must_clear_queues(change: Change) -> bool:
-    """Return whether Open vSwitch has to delete the queues of a port's device before this change.
+    """Return whether Open vSwitch must delete a port's tc queues before the port is changed.
 
-    That is the case if the port needs no queues but may have some. It is also the case if the port's QoS was
-    cleared by hand, as `doctor` advises for lost queues. ovs-vswitchd must see the port without a QoS, or it
-    does not create the qdisc again.
+    There are two cases:
+
+    - The port may have queues, but no longer needs them.
+    - A user has cleared the port's `qos` column, as `vswitchctl doctor` advises if queues are missing.
+      ovs-vswitchd recreates the qdisc only after it has seen the port without a QoS row.
     """
     observed, wanted = change.observed, change.desired
     if observed is not None and NO_QOS in observed.drift:

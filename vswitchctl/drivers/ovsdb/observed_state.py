@@ -35,13 +35,12 @@ from vswitchctl.model.state.resources import (
 
 @dataclass(frozen=True, slots=True)
 class PortRow:
-    """Holds a parsed Port row together with its Interface rows.
+    """The settings and status of one port, parsed from its Port and Interface rows.
 
-    - `spec` is None if vswitchctl does not manage the port.
-    - `interfaces` holds the names of the port's interfaces.
+    - `spec` holds the port's configuration, or None if vswitchctl does not manage the port.
     - `foreign_qos` is the type of the port's QoS row, if another program created that row.
-    - `vlan` holds the VLAN settings of an unmanaged port, in the format of `format_vlan_settings`.
-    - `down` is the link status, in the encoding of `ObservedOvs.down`.
+    - `vlan` holds the VLAN settings of an unmanaged port, such as 'tag=5 vlan_mode=access'.
+    - `down` is True if the link has failed, False if it has not come up yet, and None otherwise.
     - `heard` holds the IDs of the peers whose CFM heartbeats arrive, or None if the port does not use CFM.
     """
 
@@ -75,11 +74,13 @@ class BridgeRow:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """Holds a consistent view of the database, with the parsed state and the raw rows by name.
+    """The contents of the Open vSwitch database at one moment, both parsed and as raw rows.
 
-    `marked_qos` holds the QoS rows of vswitchctl by owner. `system_datapath` is true if the bridges use the
-    kernel datapath. Use the raw rows only while the replica is locked and its sequence number still equals
-    `seqno`.
+    - `seqno` is the database's change counter at that moment.
+    - `marked_qos` maps a bridge or port to the QoS row that vswitchctl created for it.
+    - `system_datapath` is true if the bridges use the kernel datapath.
+
+    Use the raw rows only while you hold the database lock and the change counter still equals `seqno`.
     """
 
     seqno: int
@@ -219,7 +220,10 @@ class _SnapshotBuilder:
 
 
 class RowReader:
-    """Parses rows and caches each result until the row changes. The caller must hold the replica's lock."""
+    """Parses Bridge and Port rows, and caches each result until the row changes.
+
+    The caller must hold the lock on the local copy of the database.
+    """
 
     def __init__(self) -> None:
         self._bridges: dict[UUID, BridgeRow] = {}
@@ -240,7 +244,7 @@ class RowReader:
             self._ports.pop(port, None)
 
     def snapshot(self, tables: Any, seqno: int) -> Snapshot:
-        """Build a snapshot of the replica's current state."""
+        """Build a snapshot of all bridges and ports from the local copy of the database."""
         draft = _SnapshotBuilder()
         for row in tables["Bridge"].rows.values():
             bridge = self._bridges.get(row.uuid)
@@ -282,10 +286,9 @@ class RowReader:
 def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     """Infer from the existing bridges whether the switch uses the kernel datapath.
 
-    The result is True if there are no bridges. The bridges of vswitchctl take precedence, because other
-    programs do not change their type. Another program's bridge is considered only if it has a `datapath_id`,
-    which shows that Open vSwitch created the bridge successfully. Open vSwitch sets that column again at each
-    start.
+    If vswitchctl has its own bridges, their datapath type decides, because no other program changes it.
+    Otherwise, the working bridges of other programs decide. A bridge is working if it has a `datapath_id`,
+    which Open vSwitch sets again at each start. Without any bridges, the result is True.
     """
     kinds = [
         (row_owner(row) is None, row.datapath_type == "netdev")
@@ -311,7 +314,7 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
 
 
 def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
-    """Return a copy of the state in which only the given topologies' objects count as managed."""
+    """Return a copy of the switch's state that treats bridges and ports outside `topologies` as unmanaged."""
     bridges = {
         name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies
     }

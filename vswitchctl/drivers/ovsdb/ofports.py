@@ -1,4 +1,4 @@
-"""Allocate OpenFlow port numbers (ofport_request) of new ports, so that flows can be programmed first."""
+"""Choose OpenFlow port numbers (ofport_request), so that flows can be installed before their ports exist."""
 
 from __future__ import annotations
 
@@ -9,19 +9,21 @@ from typing import Final
 from vswitchctl.model.state.resources import Owner, PortKey
 
 MAX_OFPORT: Final = 0xDFFF
-"""This is the highest OpenFlow port number that a new port requests.
+"""The highest OpenFlow port number that vswitchctl requests for a new port.
 
-`ofport_request` allows up to 65,279 (ovs-vswitchd.conf.db(5)), but a plan uses the higher numbers as
-placeholders for ports that do not exist yet.
+Open vSwitch allows up to 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl reserves the higher numbers as
+placeholders for ports that are planned but do not exist yet.
 """
 
 
 class OfportAllocator:
     """Allocates OpenFlow port numbers for the new ports of one transaction.
 
-    `ofports` holds the numbers that are already in use. Each new number is derived from a hash of the port's
-    owner. A port that is added again therefore gets its previous number, and its learned flows stay valid. A
+    Each number is derived from a hash of the name of the topology object that the port belongs to. A
+    recreated port therefore gets its previous number, and learned flows that point to the port stay valid. A
     different port is unlikely to reuse that number soon.
+
+    `ofports` holds the numbers that are already in use.
     """
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:

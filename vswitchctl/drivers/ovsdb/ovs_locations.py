@@ -22,7 +22,7 @@ SYSTEM_RUN_DIRECTORIES: Final = ("/run/openvswitch", "/var/run/openvswitch")
 
 
 def start_remedy(remote: str) -> str:
-    """Return advice for an error message on how to start the Open vSwitch at `remote`."""
+    """Return a hint for the user on how to start the Open vSwitch whose database address is `remote`."""
     units = [unit for unit in UNITS if any(Path(directory, unit).exists() for directory in UNIT_DIRECTORIES)]
     service = f"sudo systemctl start {units[0].removesuffix('.service')}" if units else ""
     if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM_RUN_DIRECTORIES:

@@ -22,7 +22,10 @@ from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 
 
 class DeletePortCommand(ChangeCommand):
-    """Deletes a managed port. A port that libvirt created returns to its former bridge instead."""
+    """Deletes a managed port.
+
+    If libvirt created the port, it is moved back to its original bridge instead.
+    """
 
     def write(self, rows: RowIndex, key: PortKey) -> None:
         if key.name not in rows.ports or rows.ports[key.name][1] is not rows.bridges.get(key.bridge):
@@ -52,7 +55,7 @@ class SetPortCommand(ChangeCommand):
             return
         row, bridge = rows.ports[key.name]
         if spec.vif is not None and row_owner(row) is None and key.bridge in rows.bridges:
-            _require_own_qos(row, spec)  # A later refusal would not undo the move.
+            _require_own_qos(row, spec)  # Check first, because an error would not move the port back.
             adopt_libvirt_port(row, spec, bridge, rows.bridges[key.bridge])
             bridge = rows.bridges[key.bridge]
             rows.ports[key.name] = (row, bridge)
@@ -94,12 +97,12 @@ class ClearQueuesCommand(Command):
             port, _ = self._index.result.ports.get(name, (None, None))
             if port is not None and holds_queues(port):
                 self.api.db_clear("Port", port.uuid, "qos").run_idl(txn)
-        # The library skips the increment of next_cfg if a transaction has no other operation (ovs/db/idl.py).
+        # Add a no-op, because ovs/db/idl.py does not increment next_cfg in an otherwise empty transaction.
         txn.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
 
 
 class DeleteUnusedQosCommand(Command):
-    """Deletes the managed QoS rows that are unused after the earlier commands of the transaction."""
+    """Deletes vswitchctl's QoS rows that are no longer in use. This command runs after the port changes."""
 
     def __init__(self, index: IndexRowsCommand) -> None:
         super().__init__(index.api)
@@ -134,7 +137,7 @@ def _insert_port(rows: RowIndex, key: PortKey, spec: OvsPortSpec) -> None:
 
 
 def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
-    """Raise Conflict if a port needs queues, but another program owns the port's only QoS row."""
+    """Raise Conflict if a port needs queues, but already has a QoS row that another program created."""
     qos = optional_value(row.qos)
     if spec.queues is not None and qos is not None and row_owner(qos) is None:
         raise Conflict(

@@ -22,13 +22,16 @@ HTB_QOS_TYPE: Final = "linux-htb"
 """A port with queues has this QoS type. Queue N becomes class 1:N+1 of tc-htb(8)."""
 
 NO_QOS: Final = "no qos"
-"""This text is reported as drift if the `qos` column of a port has been cleared."""
+"""This text describes the fault of a managed port whose `qos` column has been cleared."""
 
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
 def row_owner(row: Any) -> Owner | None:
-    """Return the owner stored in a row's external_ids, or None if vswitchctl does not manage the row."""
+    """Return the topology object that an OVSDB row belongs to, according to its external_ids.
+
+    Return None if vswitchctl does not manage the row.
+    """
     return parse_owner(row.external_ids.get(OWNER_KEY, ""))
 
 
@@ -38,12 +41,12 @@ def optional_value(values: list[Any]) -> Any:
 
 
 def qos_config(queues: QueuesSpec) -> dict[str, str]:
-    """Return the value for QoS.other_config. Without a rate, Open vSwitch uses the link speed."""
+    """Return the QoS.other_config that sets a port's maximum rate. The default rate is the link speed."""
     return {MAX_RATE: str(queues.rate)} if queues.rate else {}
 
 
 def queue_config(guarantee: Guarantee) -> dict[str, str]:
-    """Return the value for Queue.other_config.
+    """Return the Queue.other_config that sets a queue's guaranteed minimum rate.
 
     No maximum rate is set, so the queue may use all spare bandwidth up to the port's rate.
     """
@@ -51,7 +54,10 @@ def queue_config(guarantee: Guarantee) -> dict[str, str]:
 
 
 def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
-    """Return the queues of a managed port, or None if it has no queues or their rows were altered."""
+    """Parse the queue settings of a managed port from its QoS and Queue rows.
+
+    Return None if the port has no queues, or if the rows are not in the form that vswitchctl writes.
+    """
     qos = optional_value(row.qos)
     if qos is None or row_owner(qos) != owner or qos.type != HTB_QOS_TYPE:
         return None
@@ -79,14 +85,14 @@ def _matches_spec(qos: Any, spec: QueuesSpec) -> bool:
 
 
 def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
-    """Describe what is wrong with a managed port's QoS row. Another program's QoS row is accepted."""
+    """Describe what is wrong with a managed port's QoS row, unless another program created that row."""
     qos = optional_value(row.qos)
     if interface.type:
         if qos is not None and row_owner(qos) is not None:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
-    # A linux-noop row belongs to the bridge, even if the bridge has the same owner as the port.
+    # The ports of a bridge share one linux-noop QoS row, so do not check that row for this port's queues.
     elif row_owner(qos) is None or qos.type == NOOP_QOS_TYPE:
         return
     elif row_owner(qos) != owner:
@@ -98,8 +104,8 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
 def holds_queues(row: Any) -> bool:
     """Return whether Open vSwitch may have created tc queues on the device of a managed port.
 
-    Open vSwitch deletes such queues only while the port has no QoS row. Switching to linux-noop
-    (netdev_linux_set_qos) or removing the port leaves the queues in place, so an uplink would keep an
+    To delete the queues, the caller must first clear the port's `qos` column. Removing the port or changing
+    its QoS type to linux-noop (netdev_linux_set_qos) leaves the queues in place. An uplink would then keep an
     obsolete rate limit.
     """
     qos = optional_value(row.qos)
@@ -112,7 +118,7 @@ class QosWriter:
     """Writes QoS and Queue rows into a transaction."""
 
     def __init__(self, transaction: Any, tables: Any, marked: Mapping[Owner, Any]) -> None:
-        """Create the writer. `marked` maps each owner (a bridge or a port with queues) to its QoS row."""
+        """Create the writer. `marked` maps a bridge or port to the QoS row that vswitchctl created for it."""
         self._transaction = transaction
         self._tables = tables
         self._marked = dict(marked)
@@ -120,7 +126,8 @@ class QosWriter:
     def set_qos(self, row: Any, bridge: Any, spec: OvsPortSpec) -> None:
         """Give a port the QoS row that it needs, unless another program has set the port's QoS.
 
-        A kernel device gets linux-htb if it has queues, and linux-noop otherwise. Other ports get no QoS row.
+        A port for a Linux network device gets the QoS type linux-htb if it has queues, and linux-noop
+        otherwise. Internal, patch and tunnel ports get no QoS row.
         """
         qos, owner = optional_value(row.qos), row_owner(bridge)
         if (qos is not None and row_owner(qos) is None) or owner is None:

@@ -16,7 +16,7 @@ COLUMNS = {
 
 
 def read_queues(remote: str, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-    """Return the queues of all ports on the given bridges that have a QoS row. Raises Unreachable."""
+    """Return the QoS settings and queues of all ports on the given bridges. Raises Unreachable."""
     tables = select(remote, "Open_vSwitch", COLUMNS)
     ports = {row["_uuid"]: row for row in tables["Port"]}
     qos = {row["_uuid"]: row for row in tables["QoS"]}

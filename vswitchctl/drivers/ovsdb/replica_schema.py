@@ -98,7 +98,10 @@ TIMEOUTS_SCHEMA: Final[dict[str, Any]] = {
         "CT_Timeout_Policy": {"timeouts": _map("string", "integer"), "external_ids": _MAP},
     },
 }
-"""These columns hold conntrack timeouts. They are not in SCHEMA, because a remote switch may lack them."""
+"""The OVSDB tables and columns that configure conntrack timeouts.
+
+They are separate from the main schema, because a remote switch may lack them.
+"""
 
 
 def idl_schema(schema: dict[str, Any] = SCHEMA) -> dict[str, Any]:

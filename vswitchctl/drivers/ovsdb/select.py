@@ -1,4 +1,4 @@
-"""Read tables of an OVSDB database once, for work that is too rare to justify a replica."""
+"""Query OVSDB tables on demand, for data that is needed too rarely to keep a live local copy."""
 
 from __future__ import annotations
 

@@ -24,12 +24,12 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT: Final = scaled(5.0)
-"""`SwitchDatabase.require_contact` waits at most this many seconds for a connection."""
+"""A read or write waits at most this many seconds for the connection to Open vSwitch's database."""
 
 MAX_BYTES: Final = 64 * 2**20
-"""The client reconnects after it has received this many bytes from a remote switch.
+"""The maximum number of bytes that a remote switch may send on one OVSDB connection.
 
-For comparison, the rows of 10,000 ports take 15 MB.
+If the switch sends more, the client reconnects. For comparison, the rows of 10,000 ports take 15 MB.
 """
 
 PROTOCOL_ERRORS = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
@@ -37,7 +37,7 @@ PROTOCOL_ERRORS = (AssertionError, AttributeError, LookupError, TypeError, Value
 
 
 class _Idl(ReplicaIdl):
-    """Replicates the database of a switch without trusting the server.
+    """Maintains a local copy of a switch's database, with protection against a misbehaving server.
 
     A remote server may send at most MAX_BYTES per connection. An invalid message only causes a reconnect.
     """
@@ -131,11 +131,12 @@ class SwitchDatabase(Client):
             yield self._on_change
 
     def require_contact(self) -> None:
-        """Raise Unreachable unless the replica is connected and complete.
+        """Raise Unreachable unless the client is connected and has received the whole database.
 
-        The method first waits if a connection is likely to succeed soon. For a local server, it waits
-        whenever the socket is listening, for example after a restart. For a remote server, it waits only for
-        the first connection.
+        In two cases, the method first waits briefly for the connection:
+
+        - The server is local and its socket is listening, for example just after a restart.
+        - The server is remote and the client has only just been created.
         """
         if self.idl.in_step:
             return
@@ -149,9 +150,9 @@ class SwitchDatabase(Client):
                 raise self.unreachable()
 
     def commit(self, commands: Iterable[Command]) -> None:
-        """Run the commands in one transaction. Raises TransactionRefused.
+        """Run the commands in one transaction. Raises TransactionRefused if the database rejects it.
 
-        Raises Unreachable if the server is gone or silent. The transaction may then have been committed.
+        Raises Unreachable if the server does not reply. It is then unknown whether the change was stored.
         """
         self.require_contact()
         with DatabaseApi(self).transaction() as transaction:
@@ -163,9 +164,10 @@ class SwitchDatabase(Client):
         raise TransactionRefused(txn.get_error())
 
     def wait_past(self, seqno: int, deadline: float) -> bool:
-        """Wait until the replica's sequence number differs from `seqno` or the connection is lost.
+        """Wait until the database changes or the connection is lost.
 
-        Return False if `deadline`, a value of `time.monotonic`, passes first.
+        `seqno` is the last value of the change counter that the caller has seen. Return False if `deadline`,
+        a value of `time.monotonic`, passes first.
         """
         with self.updated:
             return self.updated.wait_for(

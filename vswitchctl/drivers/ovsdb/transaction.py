@@ -1,4 +1,4 @@
-"""Runs ovsdbapp's commands in transactions that have a deadline, on the connection of a `Client`."""
+"""Run OVSDB transactions with a deadline, so that a hung database server cannot block the daemon."""
 
 from __future__ import annotations
 
@@ -18,13 +18,16 @@ from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.time_scale import scaled
 
 MAX_SERVERS_TRIED: Final = 3
-"""A transaction tries this many servers of a cluster before its deadline. A relay (ovsdb(7)) that has lost
-its source accepts transactions for another 30 seconds, but does not reply to them."""
+"""A transaction's timeout is divided by this number to get the wait before trying the next server.
+
+A server can be connected but silent. For example, an OVSDB relay (ovsdb(7)) that has lost its upstream server
+accepts transactions for another 30 seconds without replying.
+"""
 
 MAX_ATTEMPTS: Final = 50
 """A transaction is attempted at most this many times if it conflicts with other clients.
 
-In each round of conflicting transactions, one client succeeds.
+Retrying makes progress, because one of the competing clients succeeds each time.
 """
 
 GRACE_TIMEOUT: Final = scaled(1.0)
@@ -37,9 +40,9 @@ MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
 
 class Command(BaseCommand):  # type: ignore[misc]
-    """Serves as the base class of vswitchctl's OVSDB commands.
+    """The base class of vswitchctl's OVSDB commands.
 
-    `run_idl` runs once per transaction attempt.
+    A command's method `run_idl` runs again whenever its transaction is retried.
     """
 
     def __repr__(self) -> str:
@@ -52,8 +55,8 @@ class Command(BaseCommand):  # type: ignore[misc]
 class DatabaseApi(Backend, API):  # type: ignore[misc]
     """Offers ovsdbapp's generic commands, such as `db_create` and `db_set`, for one database."""
 
-    # ovsdbapp's `Backend` stores its connection in a class attribute. The daemon uses several databases, so
-    # each instance needs its own connection.
+    # ovsdbapp would share one connection among all instances, but the daemon uses several databases.
+    # Overriding `ovsdb_connection` gives each instance its own connection.
     ovsdb_connection: Any = None
 
     def __init__(self, client: Client) -> None:
@@ -67,18 +70,19 @@ class DatabaseApi(Backend, API):  # type: ignore[misc]
 
 
 class DeadlineTransaction(Transaction):  # type: ignore[misc]
-    """A transaction that ends at its deadline, and lets other threads read the replica while it waits.
+    """An OVSDB transaction that has a timeout and does not block readers while it waits.
 
-    The base class waits for the server's reply without a timeout, and with the replica locked. A server that
-    hangs would therefore block every reader.
+    ovsdbapp's own transaction waits for the reply without a timeout, and locks the local copy of the database
+    meanwhile. A hung server would therefore block every reading thread.
     """
 
     ovsdb_connection: Client
 
     def commit(self) -> list[Any]:
-        """Commit the commands and return their results. Time in the queue counts towards the timeout.
+        """Queue the transaction, wait until it is committed, and return the results of its commands.
 
-        Raises Unreachable, ApplyError, and the errors of the commands and of `Client.refusal`.
+        Time in the queue counts towards the timeout. Raises Unreachable on a timeout, and ApplyError after
+        too many conflicts with other clients. Errors from a command or from the server are raised too.
         """
         client = self.ovsdb_connection
         if not client.is_running:
@@ -94,7 +98,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         return results
 
     def do_commit(self) -> list[Any]:
-        """Send the transaction from the connection's thread, and repeat it after each concurrent change."""
+        """Send the transaction, and retry it if it conflicts with another client's change.
+
+        This method runs in the thread of the database connection.
+        """
         client = self.ovsdb_connection
         replica = client.idl
         for _ in range(MAX_ATTEMPTS):
@@ -108,10 +115,9 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             if status in (txn.SUCCESS, txn.UNCHANGED):
                 return [command.result for command in self.commands]
             if replica.change_seqno != seqno:
-                # Retry, because the transaction may have failed on a row that the replica has only now
-                # received.
+                # Retry now, because the database has changed since the failed transaction was built.
                 continue
-            # If another client wrote first, the next attempt needs that client's change in the replica.
+            # Another client may have written first, so wait to receive its change before retrying.
             refusal = client.refusal(txn)
             while replica.change_seqno == seqno:
                 self._wait_for_server(MAYBE_STORED, refusal)
@@ -148,9 +154,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     def _wait_for_server(
         self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = float("inf")
     ) -> None:
-        """Process the next event of the connection, or return at the time `until`.
+        """Wait for data from the server and process it. Stop waiting at the time `until`.
 
-        After the deadline, raise `refusal` if the server is connected, and Unreachable otherwise.
+        If the transaction has timed out, raise Unreachable. If the server is still connected and has refused
+        an earlier attempt, raise that error (`refusal`) instead.
         """
         client = self.ovsdb_connection
         is_lost = not (client.waits_for_reconnect or client.idl.in_step)

@@ -1,4 +1,4 @@
-"""Defines the Interface columns for tunnel and patch options, for BFD on tunnels, and for CFM heartbeats."""
+"""Define the OVSDB Interface settings for tunnel ports, patch ports, BFD and CFM heartbeats."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ Nicira MAC address and do not interfere with other uses of 802.1ag on the LAN.
 
 
 def tunnel_down(status: Mapping[str, str]) -> bool | None:
-    """Convert Interface.bfd_status to the encoding of `ObservedOvs.down`.
+    """Return whether a tunnel has failed, according to Interface.bfd_status.
 
-    Return True if the tunnel was up and has failed, and False if it has never been up. Return None for a
-    working tunnel and for other ports.
+    - True means that the tunnel was up and is now down.
+    - False means that the tunnel has never been up.
+    - None means that the tunnel works, or that the port does not use BFD.
     """
     return status.get("flap_count", "0") != "0" if status.get("forwarding") == "false" else None
 

@@ -1,4 +1,4 @@
-"""Mark the Open vSwitch ports of VMs (VIFs), and adopt or restore the ports that libvirt created.
+"""Take over the Open vSwitch ports that libvirt creates for VM interfaces (VIFs), and hand them back.
 
 For an <interface> with <virtualport type='openvswitch'>, libvirt adds a port to the bridge that the XML
 names. libvirt stores the VM's MAC address in external_ids:attached-mac. When the VM stops, libvirt deletes
@@ -15,9 +15,10 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
 DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
-"""These keys in external_ids store a VM's domain name and the original bridge and VLAN of its port.
+"""Two keys that vswitchctl adds to the standard external_ids (ovs-vswitchd.conf.db(5)) of a VM's port.
 
-vswitchctl adds them to the standard keys of ovs-vswitchd.conf.db(5).
+The first key stores the VM's name in libvirt. The second key stores the bridge and VLAN that the port had
+before vswitchctl took it over.
 """
 
 
@@ -55,15 +56,19 @@ VLAN_MODES = ("access", "dot1q-tunnel", "native-tagged", "native-untagged", "tru
 
 
 def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
-    """Return a copy of an Interface's external_ids with the ownership mark and any VM details added."""
+    """Return a copy of an Interface's external_ids with vswitchctl's keys added.
+
+    The keys identify the topology object that the interface belongs to, and the attached VM, if any.
+    """
     other_ids = {key: value for key, value in ids.items() if key not in (DOMAIN_KEY, FORMER_KEY)}
     return {**other_ids, OWNER_KEY: spec.owner.text, **(vif_ids(spec.vif) if spec.vif is not None else {})}
 
 
 def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
-    """Move the port that libvirt created for a VM from `bridge` to the bridge `ours`.
+    """Move the port that libvirt created for a VM from `bridge` to vswitchctl's bridge, `ours`.
 
-    Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have just changed.
+    Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have changed since
+    the daemon read them.
     """
     row.verify("external_ids")
     macs = [interface.external_ids.get("attached-mac", "").lower() for interface in row.interfaces]
@@ -111,10 +116,7 @@ def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> A
 
 
 def _set_vlan(row: Any, words: Mapping[str, str]) -> None:
-    """Restore a port's VLAN settings from the values that `format_vlan_settings` saved.
-
-    Ignore invalid values.
-    """
+    """Restore a port's saved VLAN settings (tag, trunks and vlan_mode), and ignore invalid values."""
     tag, trunks, mode = (words.get(key, "") for key in ("tag", "trunks", "vlan_mode"))
     row.tag = [int(tag)] if tag.isdecimal() else []
     row.trunks = [int(number) for number in trunks.split(",") if number.isdecimal()]

@@ -1,8 +1,8 @@
-"""Assigns a timeout policy to conntrack zones in Open vSwitch's database.
+"""Assign a timeout policy to conntrack zones in Open vSwitch's database.
 
-The tables Datapath, CT_Zone and CT_Timeout_Policy are described in ovs-vswitchd.conf.db(5). Each call reads
-these tables into a small replica of its own, because remote switches share the schema of the main replica and
-may lack the tables.
+The policy is stored in the tables Datapath, CT_Zone and CT_Timeout_Policy (ovs-vswitchd.conf.db(5)). A remote
+switch may lack these tables, so the daemon does not monitor them permanently. Each call reads the tables over
+a temporary connection.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
 from vswitchctl.time_scale import scaled
 
 MARK: Final = "vswitchctl-timeouts"
-"""This key in external_ids marks the timeout rows of vswitchctl, which all topologies of a host share."""
+"""This key in external_ids identifies the rows that vswitchctl created for conntrack timeouts.
+
+All topologies on a host share these rows.
+"""
 
 WRITE_TIMEOUT: Final = scaled(10.0)
 
@@ -35,9 +38,9 @@ _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UD
 def set_zone_timeouts(
     remote: str, zones: Mapping[str, Set[int]], pki_dir: Path | None = None
 ) -> TimeoutResult:
-    """Assign the timeout policy to the given conntrack zones, and remove it from all other zones.
+    """Apply vswitchctl's UDP timeouts to the given conntrack zones, and remove them from unlisted zones.
 
-    `zones` is keyed by datapath type. Raises Unreachable and ApplyError.
+    `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
     """
     database = SwitchDatabase(remote, None, lambda _: None, WRITE_TIMEOUT, Identity(pki_dir), TIMEOUTS_SCHEMA)
     with closing(database):
@@ -58,7 +61,11 @@ def set_zone_timeouts(
 def _plan_transactions(
     api: DatabaseApi, zones: Mapping[str, Set[int]]
 ) -> tuple[list[list[Command]], TimeoutResult]:
-    """Return the commands for each datapath, and the result that holds after they are committed."""
+    """Build one OVSDB transaction per datapath to set the timeouts of its conntrack zones.
+
+    The second return value says whether a later retry is needed, and lists the zones that other programs have
+    configured.
+    """
     transactions = []
     complete, foreign_zones = True, frozenset[int]()
     root = root_row(api.tables)
@@ -102,7 +109,7 @@ class _Datapath:
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
 
     def clear(self) -> Iterator[Command]:
-        """Delete all rows that have the ownership mark."""
+        """Yield the commands that delete vswitchctl's conntrack timeout settings from this datapath."""
         if self._row and MARK in self._row.external_ids and not self.foreign_zones:
             yield self._api.db_remove("Open_vSwitch", self._root.uuid, "datapaths", self._kind)
         elif self._row and self.own_zones:
@@ -111,7 +118,7 @@ class _Datapath:
             yield IncrementNextCfgCommand(self._api)
 
     def assign(self, zones: Set[int]) -> Iterator[Command]:
-        """Assign the timeout policy to the given zones, and remove it from all other zones."""
+        """Yield the commands that apply vswitchctl's timeout policy to exactly these conntrack zones."""
         api, policy, mark = self._api, self._policy, {MARK: "nat"}
         columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
         if policy is None:

@@ -19,7 +19,7 @@ CONNECT_TIMEOUT_MS = int(scaled(1000))
 
 
 class CallFailed(Exception):
-    """The server did not reply. The exception's message is a complete clause that gives the reason."""
+    """The server did not reply. The message gives the reason, such as 'the server closed the connection'."""
 
 
 class CallRefused(Exception):

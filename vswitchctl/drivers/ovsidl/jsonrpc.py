@@ -1,9 +1,9 @@
-"""Mends three defects in the JSON-RPC connection of the library `ovs`.
+"""Work around three defects in the JSON-RPC connection of the library `ovs`.
 
-- The library loses a multi-byte character if two reads split it.
-- The library encodes all unsent text again whenever the socket accepts a part of it.
-- Without its C extension, the library parses JSON one character at a time in Python. The megabyte of rows for
-  1,000 interfaces takes 0.7 s in that parser, and 0.02 s in the parser of the standard library.
+- The library loses a multi-byte character that is split across two reads.
+- After each partial write to the socket, the library encodes all unsent text again.
+- Without its C extension, the library parses JSON slowly, one character at a time. It needs 0.7 s for the
+  rows of 1,000 interfaces (1 MB), while Python's `json` module needs 0.02 s.
 """
 
 from __future__ import annotations
@@ -25,9 +25,10 @@ The value is about the buffer size of a Unix socket (net.core.wmem_default).
 
 
 class Connection(jsonrpc.Connection):  # type: ignore[misc]
-    """Sends and receives JSON-RPC messages on a stream without separators (RFC 7047 section 4).
+    """Sends and receives JSON-RPC messages, which follow each other without delimiters (RFC 7047 section 4).
 
-    The connection is closed after it has received more than `most` bytes. If `most` is 0, there is no limit.
+    `most` limits the total number of received bytes, and 0 means no limit. The connection is closed if the
+    server exceeds the limit.
     """
 
     def __init__(self, stream: Any, most: int = 0) -> None:
@@ -84,9 +85,9 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
             self.stream.recv_wait(poller)
 
     def _take(self, data: bytes) -> None:
-        """Buffer received bytes, and parse the buffer if it ends with a closing brace.
+        """Add received bytes to the buffer, and parse the JSON-RPC messages in it.
 
-        With any other ending, the last message cannot be complete.
+        Parsing is postponed until the buffer ends with '}', because every complete message ends that way.
         """
         try:
             self._pieces.append(self._bytes_to_text.decode(data))
@@ -133,7 +134,7 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
     """Each connection may receive at most this many bytes. The value 0 means no limit."""
 
     locate: Callable[[], str] | None = None
-    """This function returns the server address for each connection attempt. If None, addresses are fixed."""
+    """An optional function that looks up the server's address before each connection attempt."""
 
     def pick_remote(self) -> None:
         if self.locate is not None:
@@ -148,9 +149,9 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
 
 
 def adopt(session: jsonrpc.Session, most: int = 0) -> Session:
-    """Return a `Session` that replaces an unused session of the library `ovs`.
+    """Convert a new JSON-RPC session of the library `ovs` to a session with this module's fixes.
 
-    Each connection may receive at most `most` bytes. If `most` is 0, there is no limit.
+    `most` limits the number of bytes that each connection may receive, and 0 means no limit.
     """
     adopted = Session(session.reconnect, None, session.remotes)
     adopted.most = most

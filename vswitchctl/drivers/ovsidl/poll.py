@@ -1,4 +1,4 @@
-"""Mends a defect of the library `ovs`: its Poller uses select(2), which fails for descriptors above 1023."""
+"""Make the library `ovs` use poll(2), because select(2) fails for file descriptors above 1023."""
 
 from __future__ import annotations
 
@@ -29,5 +29,5 @@ class Poll:
 
 
 def use_poll() -> None:
-    """Make every `ovs` Poller in this process use `Poll`. ovs/poller.py supports this replacement."""
+    """Make the library `ovs` use poll(2) throughout this process, through a hook in ovs/poller.py."""
     ovs.poller.SelectPoll = Poll

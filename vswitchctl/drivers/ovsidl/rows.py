@@ -1,10 +1,10 @@
-"""Replaces the rows of the library `ovs` with rows that are faster to receive, read and write.
+"""Provide a faster replacement for the OVSDB row class of the library `ovs`.
 
-The library converts a value three times whenever it is read, and builds the default of every column for each
-row that it receives. These rows store plain Python values, and are parsed only when they are first read.
+The library converts a value three times on every read, and builds every column's default for each received
+row. The replacement stores plain Python values, and parses a row only when it is first read. Without the
+replacement, writing and reading 10,000 ports takes about 1.7 times the processor time.
 
-This module depends on internals of `ovs`, so pyproject.toml gives the library an upper bound. Without the
-module, writing and reading 10,000 ports takes about 1.7 times the processor time.
+This module depends on internals of `ovs`, so pyproject.toml limits the library's version.
 """
 
 from __future__ import annotations
@@ -24,27 +24,26 @@ LOG = logging.getLogger(__name__)
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
 
 MAX_EAGER_SET_SIZE = 1000
-"""A set with more members than this is parsed on first use, not with the rest of its row."""
+"""If a column holds a set with more elements than this, the column is parsed only when it is read."""
 
 _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Parsing raises one of these exceptions if a value does not match the type of its column."""
 
 
 class PlainColumns(_Columns):  # type: ignore[misc]
-    """Stores the columns of a row as plain Python values, such as strings, tuples and dictionaries.
+    """Stores the columns of an OVSDB row as plain Python values, such as strings and tuples.
 
-    A `Datum` object is created whenever the library `ovs` requests a column. Storing `Datum` objects would
-    need ten times the memory, because each value is an object in a separate dictionary. A missing column has
-    its default value.
+    The library `ovs` expects `Datum` objects, which need ten times the memory because they wrap each value in
+    an object and a dictionary. This class therefore creates them only on demand. Reading a column that is not
+    stored returns its default value.
     """
 
     __slots__ = ("_received",)
 
     def __init__(self, table: Any, received: dict[str, Any]) -> None:
-        """Store the received row in serialized form, which needs a fifth of the memory, until it is read.
+        """Store a received row as bytes until it is first read. The bytes need only a fifth of the memory.
 
-        The dictionary `received` is emptied, so that the rows of a large update can reuse the memory of the
-        message.
+        The dictionary `received` is emptied, so that memory is freed while a large update is processed.
         """
         super().__init__(table)
         self._received: bytes | None = marshal.dumps(received)
@@ -62,9 +61,9 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         return self._table.defaults[name] if value is self else value
 
     def _read(self, received: Mapping[str, Any]) -> None:
-        """Parse the columns of a received row, but leave large sets serialized until they are needed.
+        """Parse the columns of a received row, but postpone parsing large sets until they are read.
 
-        Large sets occur because the row of a topology refers to all parts of the topology.
+        For example, the row of a topology has large sets of references to the objects in that topology.
         """
         for name, value in received.items():
             if (
@@ -76,7 +75,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
                 self._take(name, value)
-        # Clear the serialized row last, because another thread may be reading this row too.
+        # Discard the unparsed bytes only after parsing, because another thread may be reading the same row.
         self._received = None
 
     def _take(self, name: str, value: Any) -> None:
@@ -86,8 +85,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         except _INVALID_VALUE_ERRORS:
             dict.pop(self, name, None)
             column = name if name in kinds else ""
-            # Log only one truncated warning per column, because a remote server can send any number of
-            # invalid values of any length.
+            # A remote server could flood the log, so log only one truncated warning per column.
             if column not in refused:
                 refused.add(column)
                 LOG.warning(
@@ -130,9 +128,9 @@ def _to_datum(kind: Any, value: Any) -> Datum:
 
 
 _TRANSACTION_ATTRIBUTES = frozenset({"_changes", "_mutations", "_prereqs"})
-"""In these attributes of a row, ovs/db/idl.py records what a transaction does to the row.
+"""The attributes in which the library `ovs` records a row's uncommitted changes (ovs/db/idl.py).
 
-`_changes` is None if the transaction deletes the row.
+`_changes` is None if the pending transaction deletes the row.
 """
 
 
@@ -148,11 +146,14 @@ _NOTHING: Mapping[str, Any] = {}
 
 
 class QuickRow(idl.Row):  # type: ignore[misc]
-    """Reads column values directly, without conversion, unless a transaction has modified the row."""
+    """An OVSDB row that is fast to read, because it skips the value conversions of the library `ovs`.
+
+    If the row has uncommitted changes, the library's normal code reads it instead.
+    """
 
     def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
-        """Initialize the row like `idl.Row`, but create the transaction dictionaries only on first use."""
-        # Set the attributes one at a time, so that the dictionaries of all rows share their keys (PEP 412).
+        """Initialize the row. The dictionaries that track uncommitted changes are created on first use."""
+        # Setting attributes one by one saves memory: all rows then share their dictionary keys (PEP 412).
         attributes = self.__dict__
         attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
         attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
@@ -176,9 +177,9 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         return list(value) if kind is tuple else dict(value) if kind is dict else value
 
     def _referring(self, base: Any, value: Any) -> Any:
-        """Return the rows that a column refers to, omitting rows that are not in the replica.
+        """Resolve the UUIDs in a column to rows, and omit rows that the client has not received.
 
-        The members of a set have the same order as in the library `ovs`.
+        The rows are in the order in which the library `ovs` would return them.
         """
         if type(value) is not tuple:
             return _to_datum(base, value).to_python(self._uuid_to_row)
@@ -186,7 +187,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         return [row for uuid in value if (row := rows.get(uuid)) is not None]
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Write a column without first reading its old value, which `idl.Row` needs only for indexes."""
+        """Write a column. For speed, skip reading its old value, which only indexed tables need."""
         replica = self._idl
         if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
             super().__setattr__(name, value)
@@ -201,7 +202,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 
 
 def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
-    """Return the values of several columns of a row, as `getattr` would return them.
+    """Read several columns of an OVSDB row at once, and return their values by column name.
 
     The columns must not contain references to other rows.
     """
@@ -221,35 +222,36 @@ def _reference(value: Any) -> Any:
 
 
 def use_quick_rows() -> None:
-    """Make every `Idl` in this process use `QuickRow`. The library `ovs` has no per-instance setting."""
+    """Make the library `ovs` use the faster row class `QuickRow`.
+
+    The change affects all OVSDB clients in this process, because the library has no per-client setting.
+    """
     idl.Row = QuickRow
 
 
 class QuickParser:
-    """Makes an `Idl` store new rows as received, without filling in default values.
+    """A mixin that speeds up the OVSDB client class `Idl` by storing new rows unparsed.
 
-    The server omits columns that have their default value (ovsdb-server(7)). This mixin overrides two private
-    methods of `Idl`. If a version of the library `ovs` names those methods differently, the library's own
-    methods run instead.
+    The server omits columns that have their default value (ovsdb-server(7)), and this mixin does not fill
+    them in. The mixin overrides two private methods of the library `ovs`. If a later version renames those
+    methods, the library's slower code runs instead.
     """
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
-        """Do nothing, because `PlainColumns` supplies the default of a missing column when it is read."""
+        """Skip filling in a new row's default values. A default is looked up when its column is read."""
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         if type(row._data) is PlainColumns:
             return bool(super()._Idl__row_update(table, row, row_json))  # type: ignore[misc]
         if not isinstance(row_json, dict):
             raise TypeError(f"the server sent an invalid row for table {table.name}: {row_json!r:.200}")
-        # Cache the column types and defaults once per table, because `ovs` needs three lookups to find a
-        # type.
+        # Cache each table's column types and defaults, because `ovs` needs three lookups to find a type.
         if "defaults" not in vars(table):
             table.kinds = {name: column.type for name, column in table.columns.items()}
             table.refused = set[str]()
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
         row.__dict__["_data"] = PlainColumns(table, row_json)
-        # A new row always counts as a change, even if the server sent no columns because all have default
-        # values.
+        # A new row always counts as a change, even if all its columns have default values.
         return True
 
 

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 ISSUE_REMEDY = "issue a certificate with 'vswitchctl pki issue' on the host that has the CA"
 
 CERTIFICATE_REMEDY = "run 'vswitchctl doctor' to find the faulty certificate and the command that renews it"
-"""Error messages give this advice if a connection has failed because of TLS (`Identity.failure`)."""
+"""Error messages give this advice if a connection has failed because of TLS."""
 
 
 class Identity:
@@ -77,8 +77,9 @@ class Identity:
     def check(self) -> ssl.SSLContext:
         """Verify the client certificate, and return the TLS context for one connection.
 
-        Raises UserError if `context` fails, or if the certificate has expired or was signed by another CA. A
-        server would reject such a certificate without giving a reason.
+        Raises UserError if the certificate files are unusable, or if the certificate has expired or is not
+        signed by the CA in ca.crt. The client checks this itself, because a server would reject the
+        certificate without giving a reason.
         """
         # Import `cryptography` here, because the import takes 50 ms and only TLS needs it.
         from cryptography import x509
@@ -135,7 +136,10 @@ _IDENTITY: ContextVar[Identity | None] = ContextVar("identity", default=None)
 
 
 class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
-    """Implements a TLS connection that uses the client certificate selected by `Identity.shown`."""
+    """A TLS connection for the library `ovs` that verifies the server's name.
+
+    Open the connection inside a `with identity.shown():` block, which supplies the client certificate.
+    """
 
     def __init__(self, connection: Any, name: str, status: int, is_server: bool = False) -> None:
         super().__init__(connection, name, status, is_server)

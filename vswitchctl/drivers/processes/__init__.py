@@ -1,1 +1,1 @@
-"""Start, supervise, control and stop the processes of Open vSwitch and of the intent database."""
+"""Start, supervise, control and stop Open vSwitch and the server of vswitchctl's own database."""

@@ -1,4 +1,4 @@
-"""Configure the TLS options, listener and RBAC role through which other hosts use the intent database."""
+"""Configure how other hosts access vswitchctl's database: TLS, listening address and RBAC role."""
 
 from __future__ import annotations
 
@@ -17,15 +17,20 @@ HOST_MAY_WRITE: Final = {
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
 }
-"""A host may write to these tables if the given column equals the common name of its certificate.
+"""The tables that a host may write to, each with the column that holds a row's host name.
 
-Hosts may insert and delete rows, but not update them. A relay checks permissions against its own copy of the
-database, which may not yet contain another host's new row. In that race, a host could delete the other host's
-row, which the other host then writes again. A host can never forge a row.
+A host may insert or delete a row only if that name is the common name in its certificate. Updates are not
+allowed, and a host can never forge a row.
+
+One race remains, because an OVSDB relay checks permissions against a copy of the database that may lag. Host
+A could therefore delete a row that host B has just inserted. Host B then writes the row again.
 """
 
 LISTENER: Final = "db:Listener,Root,remotes"
-"""The listener is configured in a database row, because only then can it have a role (ovsdb-server(1))."""
+"""This value of --remote makes ovsdb-server read its listening address from a database row.
+
+An address on the command line could not have an RBAC role (ovsdb-server(1)).
+"""
 
 _SCHEMA: Final[dict[str, Any]] = {
     "name": "Listener",
@@ -36,15 +41,18 @@ _SCHEMA: Final[dict[str, Any]] = {
             "isRoot": True,
         },
         "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
-        # Clients can also access the listener's database. Without an RBAC_Role table, ovsdb-server would let
-        # any client write to this database and give itself another role. The empty table forbids all writes.
+        # An empty RBAC_Role table forbids clients to write to the Listener database.
+        # A client with write access to the Listener database could change its own role.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
     },
 }
 
 
 def grant_roles(remote: str) -> None:
-    """Write the RBAC role for hosts into the intent database. Raises Unreachable and UserError."""
+    """Store the RBAC role that limits what hosts may write to vswitchctl's database.
+
+    Raises Unreachable and UserError.
+    """
     permissions = [
         {
             "op": "insert", "table": "RBAC_Permission", "uuid-name": f"may_{table}",

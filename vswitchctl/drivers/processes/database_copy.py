@@ -19,17 +19,20 @@ from vswitchctl.pki.private_file import write_private
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(60.0)
-"""A reply may take this many seconds. ovsdb-server needs several seconds for a database of 100 MB."""
+"""The timeout in seconds for a reply. ovsdb-server needs several seconds for a database of 100 MB."""
 
 DATABASE: Final = "vswitchctl"
-"""This is the name of the intent database, as defined in its schema."""
+"""The name of the OVSDB database in which vswitchctl stores topologies, as defined in its schema."""
 
 STAY_CONNECTED_REQUEST: Final = ("set_db_change_aware", [True])
 """This request stops ovsdb-server from disconnecting when a database is added, removed or converted."""
 
 Schema = Mapping[str, Any]
 Rows = dict[str, dict[str, dict[str, Any]]]
-"""Rows are keyed by table, then UUID, then column. Values are encoded as in RFC 7047 section 5.1."""
+"""The contents of a database, accessed as `rows[table][uuid][column]`.
+
+Values are encoded as in RFC 7047 section 5.1.
+"""
 
 
 def read_schema(remote: str, database: str) -> Schema:
@@ -132,7 +135,10 @@ def encode_record(value: Mapping[str, Any]) -> bytes:
 
 
 def _with_named_uuids(value: Any, names: Mapping[str, str]) -> Any:
-    """Replace each UUID in a value with a named reference, because inserted rows get new UUIDs."""
+    """Replace the UUIDs in a column value with OVSDB "named-uuid" references.
+
+    Restored rows get new UUIDs, so references to their old UUIDs would break.
+    """
     if not isinstance(value, list):
         return value
     kind, content = value

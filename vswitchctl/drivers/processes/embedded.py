@@ -1,4 +1,4 @@
-"""Run a private intent database, and a private Open vSwitch if the system does not run Open vSwitch.
+"""Run vswitchctl's database server, and a private Open vSwitch if the system does not run one.
 
 Sockets and pidfiles are stored in `run_dir`, and databases and logs in `state_dir`. Every call is idempotent
 and cleans up after a crash. Each daemon is identified by its pidfile, program name and command line.
@@ -34,7 +34,7 @@ from vswitchctl.time_scale import scaled
 __all__ = ["Embedded", "end_process", "read_pid", "system_ovs_running"]
 
 CLEANUP_TIMEOUT: Final = scaled(120.0)
-"""`exit --cleanup` may take this many seconds. ovs-vswitchd needs about 14 ms to remove each port."""
+"""ovs-vswitchd gets this many seconds to remove its ports and exit. Each port takes about 14 ms."""
 
 OVS_SCHEMAS: Final = (
     Path("/usr/share/openvswitch/vswitch.ovsschema"),
@@ -82,19 +82,23 @@ class Embedded:
 
     @property
     def serves_intent(self) -> bool:
-        """Return whether this host runs a server for the intent database."""
+        """Return whether this host runs an ovsdb-server for vswitchctl's own database."""
         return self._settings.intent_remote == self._settings.private_intent_remote or self._intent.clustered
 
     @property
     def intent_is_private(self) -> bool:
-        """Return whether this host uses its own standalone intent database, which is not in a cluster."""
+        """Return whether this host stores its topologies in a local database that is not clustered."""
         return (
             self._settings.intent_remote == self._settings.private_intent_remote
             and not self._intent.clustered
         )
 
     def servers(self) -> tuple[Servers, ...]:
-        """Return the servers to supervise: the intent database and the private Open vSwitch, if used."""
+        """Return the groups of processes that vswitchctl must keep running on this host.
+
+        One group serves vswitchctl's database, and one is the private Open vSwitch. An unused group is
+        omitted.
+        """
         private = self._settings.ovs_remote == self._settings.private_ovs_remote
         return (
             *([self.intent_servers()] if self.serves_intent else []),
@@ -117,8 +121,8 @@ class Embedded:
     ) -> None:
         """Start the daemons that are not running.
 
-        The daemons are checked again under the lock, because another process may have stopped a daemon only
-        to replace it.
+        The method first waits for the lock on the run directory, because another vswitchctl process may be in
+        the middle of restarting a daemon.
         """
         with lock_directory(self._run):
             missing = [daemon for daemon in daemons() if daemon.pid is None]
@@ -128,10 +132,13 @@ class Embedded:
                 start()
 
     def _intent_daemons(self) -> tuple[OvsDaemon, ...]:
-        """Return the intent database's server, and also the relay for other hosts if the cluster uses TLS."""
+        """Return the ovsdb-server processes that must run for vswitchctl's database.
+
+        If the database cluster uses TLS, the result includes the OVSDB relay to which other hosts connect.
+        """
         try:
             needs_relay = self._intent.address().startswith("ssl:")
-        # The error is reported later, when the database server is started.
+        # Ignore an unreadable database file here, because starting the database server reports the error.
         except (UserError, OSError, subprocess.SubprocessError):
             needs_relay = False
         return (self._intent.daemon, self._intent.gate) if needs_relay else (self._intent.daemon,)
@@ -140,10 +147,10 @@ class Embedded:
         return (self._ovsdb, self._vswitchd)
 
     def up_intent(self) -> None:
-        """Start the intent database if it is not running, after creating or upgrading its file.
+        """Start the server of vswitchctl's database, after creating or upgrading the database file.
 
-        If `intent_remote` points to another database, a server is started only if this host is a cluster
-        member. Raises UserError.
+        Do nothing if this host is only a client of a database that runs elsewhere. A running server is not
+        restarted. Raises UserError.
         """
         if not self.serves_intent:
             return
@@ -151,7 +158,7 @@ class Embedded:
             self._intent.up()
 
     def up_ovs(self) -> None:
-        """Start the missing daemons of a private Open vSwitch. Raises UserError."""
+        """Start vswitchctl's own instance of Open vSwitch, unless it is running. Raises UserError."""
         if self._settings.ovs_remote != self._settings.private_ovs_remote:
             raise UserError(
                 f"Open vSwitch's database at {self._settings.ovs_remote} does not answer",
@@ -164,9 +171,10 @@ class Embedded:
             self._start_ovs()
 
     def down(self, purge: bool = False) -> None:
-        """Stop the daemons, and delete the devices of the private Open vSwitch's datapath.
+        """Stop the database servers and the Open vSwitch that vswitchctl started.
 
-        If `purge` is true, the databases and logs are deleted too.
+        The network devices of that switch are deleted. If `purge` is true, the databases and logs are deleted
+        too.
 
         Raises UserError if a process does not exit, or if a crashed ovs-vswitchd cannot be restarted to clean
         up. Raises Conflict if `purge` is true and this host is a member of a database cluster.
@@ -187,7 +195,7 @@ class Embedded:
         return None
 
     def check_purge(self) -> None:
-        """Raise Conflict if this host is a member of a database cluster, which it must leave first."""
+        """Raise Conflict if this host's database must not be deleted, because it is still in a cluster."""
         if self._intent.clustered:
             raise Conflict(
                 (
@@ -200,7 +208,8 @@ class Embedded:
     def status(self) -> dict[str, int | None]:
         """Return the process ID of each daemon, or None for a daemon that is not running.
 
-        The keys are 'intent', 'ovsdb-server' and 'ovs-vswitchd'.
+        The keys are 'ovsdb-server' and 'ovs-vswitchd' for Open vSwitch, and 'intent' for the server of
+        vswitchctl's own database.
         """
         return {daemon.name: daemon.pid for daemon in (self._intent.daemon, self._ovsdb, self._vswitchd)}
 

@@ -1,4 +1,7 @@
-"""Run this host's ovsdb-server for the intent database, either standalone or as a cluster member."""
+"""Run the ovsdb-server for the intent database, in which vswitchctl stores the desired topologies.
+
+The server runs either standalone or as a member of a Raft cluster.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 GRACE_TIMEOUT: Final = scaled(5.0)
-"""The client waits this many extra seconds, so that the server can report a timeout itself."""
+"""The client waits this many seconds beyond a request's timeout, so that the server can report it."""
 
 DATABASE_CONDITION: Final = [["name", "==", DATABASE]]
 
@@ -36,14 +39,14 @@ The server replies only once per iteration of its main loop, and compacting 100 
 
 
 def schema_file() -> Path:
-    """Return the path of the intent database schema that ships with this version of vswitchctl."""
+    """Return the path of the OVSDB schema for vswitchctl's database, as shipped with this release."""
     return Path(str(files("vswitchctl.intent") / "vswitchctl.ovsschema"))
 
 
 class IntentServer:
-    """Controls the ovsdb-server processes that serve the intent database on this host.
+    """Controls the ovsdb-server processes that serve vswitchctl's own database on this host.
 
-    Hold the directory lock on `run_dir` while starting or stopping the servers.
+    Hold the directory lock on `run_dir` while starting or stopping the processes.
     """
 
     def __init__(self, settings: Settings, seconds: float = COMMAND_TIMEOUT) -> None:
@@ -74,16 +77,18 @@ class IntentServer:
 
     @property
     def daemon(self) -> OvsDaemon:
-        """Return the main ovsdb-server, to which this host's daemon and other cluster members connect."""
+        """Return the ovsdb-server process that stores vswitchctl's database on this host.
+
+        The local vswitchctl daemon and the other servers of the Raft cluster connect to this process.
+        """
         return self._ovsdb_server("intent")
 
     @property
     def gate(self) -> OvsDaemon:
-        """Return the OVSDB relay (ovsdb(7)) that serves the hosts that are not cluster members.
+        """Return the OVSDB relay (ovsdb(7)) through which hosts outside the Raft cluster use the database.
 
-        On the relay, RBAC lets each host write only its own rows. These hosts cannot connect to the main
-        server, because an ovsdb-server uses one CA for all its connections and the cluster members have a
-        separate CA.
+        The relay uses RBAC to let each host write only its own rows. A separate process is needed because an
+        ovsdb-server trusts only one CA, and the Raft cluster has a different CA than the client hosts.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -92,7 +97,7 @@ class IntentServer:
         return OvsDaemon("ovsdb-server", self._run, self._state, name, arguments, unixctl=control)
 
     def up(self) -> None:
-        """Start the servers that are not running, and create or upgrade the database as needed.
+        """Start the ovsdb-server processes that are not running, and create or upgrade the database.
 
         Raises UserError and Unreachable.
         """
@@ -104,10 +109,10 @@ class IntentServer:
             self.open_gate()
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
-        """Check the ports and certificates that this host needs to run a cluster member at `address`.
+        """Check that this host has the free TCP ports and the certificates to join a database cluster.
 
-        If `first` is true, this host is creating the cluster, and the cluster's CA is created if it is
-        missing. Raises UserError and Conflict.
+        `address` is where this host will listen for Raft connections. If `first` is true, this host is
+        creating the cluster, so a missing cluster CA is created. Raises UserError and Conflict.
         """
         if self.daemon.pid is None or str(address) != self.address():
             check_can_listen(address)
@@ -141,9 +146,9 @@ class IntentServer:
             ) from error
 
     def start(self) -> None:
-        """Start the server with the existing database file. Raises UserError.
+        """Start ovsdb-server with the existing database file. Raises UserError.
 
-        A new cluster member may not have joined its cluster yet when this method returns.
+        If the server is joining a Raft cluster, this method does not wait until it has joined.
         """
         uses_tls = self.address().startswith("ssl:")
         options = tls_arguments(self._members.path) if uses_tls else ()
@@ -196,10 +201,10 @@ class IntentServer:
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
-        """Start the OVSDB relay for other hosts, if the cluster uses TLS.
+        """Start the OVSDB relay through which other hosts use the database, if the cluster uses TLS.
 
-        The database must already have the current schema, which the RBAC roles require. Raises UserError, or
-        Conflict if another program uses the port.
+        Upgrade the database schema first, because the relay's RBAC role depends on the current schema. Raises
+        UserError, or Conflict if another program uses the TCP port.
         """
         address = self.address()
         if not address.startswith("ssl:") or self.gate.pid is not None:
@@ -213,7 +218,7 @@ class IntentServer:
         self._ovsdb_server("intent-gate", f"--remote={LISTENER}", *options, relay, str(listener)).start()
 
     def address(self) -> str:
-        """Return the address at which this host listens for cluster members, or '' outside a cluster."""
+        """Return this host's listening address for Raft, or '' if the database is not clustered."""
         return run_tool("db-local-address", str(self.file)).strip() if self.clustered else ""
 
     def prepare(self) -> None:
@@ -232,7 +237,7 @@ class IntentServer:
         prepare_database(self.file, schema_file())
 
     def down(self) -> None:
-        """Stop the relay and the main server. Raises UserError if a process does not exit."""
+        """Stop the OVSDB relay and the database server. Raises UserError if a process does not exit."""
         self.gate.stop()
         self.daemon.stop()
         for path in (self.socket, self._run / "intent-gate.db"):
@@ -264,17 +269,21 @@ class IntentServer:
         return str(output)
 
     def says(self, *columns: str) -> dict[str, Any]:
-        """Read status columns of the intent database from `_Server` (ovsdb-server(5)). Raises Unreachable."""
+        """Return the status of vswitchctl's database, such as whether it is connected to its cluster.
+
+        The columns are read from the built-in `_Server` database (ovsdb-server(5)). Raises Unreachable.
+        """
         select = {"op": "select", "table": "Database", "where": DATABASE_CONDITION, "columns": columns}
         (result,) = send_request(self.remote, "transact", ["_Server", select], self._seconds)
         row: dict[str, Any] = result["rows"][0]
         return row
 
     def wait(self, seconds: float, until: str, *rows: Mapping[str, Any]) -> bool:
-        """Wait for a status of the intent database in `_Server`. Return False after `seconds`.
+        """Wait until ovsdb-server reports a given status for vswitchctl's database.
 
-        `until` and `rows` are the arguments of the OVSDB operation "wait" (RFC 7047 section 5.2.6). To wait
-        until the database no longer exists, pass no rows.
+        Return False if `seconds` pass first. The status row in the built-in `_Server` database is compared
+        with `rows`, using the operator `until`, which is '==' or '!=' (RFC 7047 section 5.2.6). To wait until
+        the database no longer exists, pass '==' and no rows.
         """
         wait = {
             "op": "wait", "table": "Database", "where": DATABASE_CONDITION,
@@ -293,9 +302,9 @@ class IntentServer:
 def check_can_listen(address: ServerAddress, *, may_come: bool = False) -> None:
     """Raise UserError or Conflict if a server cannot listen at `address`.
 
-    If `may_come` is true, an IP address that the host does not have yet is accepted, for example during a
-    boot. ovsdb-server retries until the address appears (reconfigure_remotes in ovsdb/ovsdb-server.c,
-    raft_run in ovsdb/raft.c).
+    Set `may_come` to accept an IP address that is not configured yet, for example while the host boots. This
+    is safe because ovsdb-server retries until the address appears (reconfigure_remotes in
+    ovsdb/ovsdb-server.c, raft_run in ovsdb/raft.c).
     """
     family = socket.AF_INET6 if address.address.version == 6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as listener:

@@ -20,11 +20,11 @@ If the entry has a schema, the transaction contains all rows of the database.
 
 
 def write_standalone(file: Path, member: Path) -> None:
-    """Convert the Raft log `member` to the standalone database `file`, and verify the result.
+    """Convert the Raft log file `member` to the standalone database `file`, and verify the result.
 
-    Before Open vSwitch 3.1.2 and 3.2, `ovsdb-tool cluster-to-standalone` omits the new schema of an online
-    conversion and writes an unreadable file (ovsdb/ovsdb-tool.c, commit 5575539f6). This function then writes
-    the file itself. Raises UserError.
+    `ovsdb-tool cluster-to-standalone` has a bug before Open vSwitch 3.1.2 and 3.2 (ovsdb/ovsdb-tool.c, commit
+    5575539f6). If the schema was upgraded while the cluster was running, the tool keeps the old schema and
+    writes an unreadable file. This function detects that case and writes the file itself. Raises UserError.
     """
     run_tool("cluster-to-standalone", str(file), str(member))
     entries = _read_entries(member)
@@ -63,7 +63,7 @@ def read_member_addresses(member: Path) -> tuple[str, ...]:
 def read_topology_names(member: Path) -> set[str]:
     """Return the names of the topologies that a Raft log contains. Raises UserError.
 
-    This function also reads a log with gaps, which ovsdb-server rejects.
+    Unlike ovsdb-server, this function can read a damaged log in which entries are missing.
     """
     names: dict[str, str] = {}
     for schema, change in _read_entries(member):

@@ -1,4 +1,4 @@
-"""Start and stop private daemons of Open vSwitch, identified by pidfile, program and command line."""
+"""Start and stop the ovsdb-server and ovs-vswitchd processes that vswitchctl runs itself."""
 
 from __future__ import annotations
 

@@ -20,11 +20,11 @@ SIGKILL_TIMEOUT: Final = scaled(10.0)
 def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
     """Return the PID in a pidfile if that process is still running `program`, or else None.
 
-    The PID may have been reused, so the command line is checked. It must contain `--pidfile=` or
-    `--pid-file=` with this pidfile. For a Python program, the script or module name must match instead.
+    An unrelated process may have reused the PID, so the process's command line is checked. The command line
+    must name this pidfile in `--pidfile=` or `--pid-file=`. A Python program is recognized by its script or
+    module name instead.
 
-    For a host that is simulated in namespaces, `root` is the root directory that contains its pidfile and its
-    /proc.
+    `root` is prepended to the paths of the pidfile and of /proc, to inspect a host simulated in namespaces.
     """
     try:
         pid = int((root / pidfile.relative_to("/")).read_text())
@@ -39,7 +39,7 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
 
 
 def find_pids(pidfile: Path, program: str) -> list[int]:
-    """Return all processes of `program` that were started with this pidfile. The file is not read."""
+    """Search /proc for the PIDs of all processes of `program` that were started with this pidfile."""
     pids = []
     for entry in Path("/proc").glob("[0-9]*"):
         try:

@@ -1,4 +1,4 @@
-"""Calculate how long to wait before restarting a supervised server or dnsmasq."""
+"""Calculate how long to wait before restarting a process such as ovsdb-server or dnsmasq."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 from vswitchctl.time_scale import scaled
 
 STEADY_SECONDS: Final = scaled(60.0)
-"""A process that ran at least this long is restarted without a delay."""
+"""If a process exits after running for at least this many seconds, it is restarted without a delay."""
 
 MAX_BACKOFF: Final = 30.0
 """The delay between two restart attempts is at most this many seconds."""

@@ -1,4 +1,7 @@
-"""Record recent server restarts in a file that the supervisor writes and the daemon and `doctor` read."""
+"""Record in a file which processes, such as ovs-vswitchd, recently had to be restarted.
+
+The supervisor process writes the file. The vswitchctl daemon and `vswitchctl doctor` read it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from vswitchctl.pki.private_file import write_private
 LOG = logging.getLogger(__name__)
 
 MAX_RECORDED_RESTARTS: Final = 100
-"""The file holds at most this many restarts. The oldest entries are dropped."""
+"""The restart log holds at most this many entries. The oldest entries are dropped."""
 
 
 class RestartLog:

@@ -1,6 +1,6 @@
-"""Convert a running intent database, standalone or clustered, to a newer schema.
+"""Upgrade the schema of vswitchctl's database while the database is running, standalone or clustered.
 
-A new minor version only adds tables and columns, so older daemons keep working after the conversion.
+A new minor version only adds tables and columns, so older daemons keep working after the upgrade.
 """
 
 from __future__ import annotations
@@ -58,17 +58,18 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
                 raise
         grant_roles(remote)
     elif current == wanted:
-        # A cluster member must be able to start without a majority. The next start repeats the check.
+        # Ignore errors, because a database server must be able to start while its cluster has no quorum.
+        # The RBAC permissions are checked again at the next start.
         with suppress(Unreachable, UserError):
             _complete_roles(remote)
     return current, wanted
 
 
 def _complete_roles(remote: str) -> None:
-    """Write the RBAC role again if an interrupted upgrade has left it without the newer tables."""
+    """Add the RBAC permissions for new tables if an interrupted schema upgrade did not write them."""
     select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
     results = send_request(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
     tables = {row["table"] for row in results[0].get("rows", ())}
-    # A database without any permissions gets the role when it becomes a cluster.
+    # Skip a database without RBAC permissions, because they are first written when a cluster is created.
     if tables and HOST_MAY_WRITE.keys() - tables:
         grant_roles(remote)

@@ -1,4 +1,4 @@
-"""Restart servers when they exit, with an increasing delay after repeated failures.
+"""Restart ovsdb-server and ovs-vswitchd when they exit, with a growing delay after repeated failures.
 
 The option --monitor of Open vSwitch is not enough. It does not restart a process that was killed, for example
 by the kernel's out-of-memory killer (ovs-vswitchd(8)).
@@ -25,10 +25,11 @@ LOG = logging.getLogger(__name__)
 
 
 class Servers(NamedTuple):
-    """Describes a group of servers that depend on each other.
+    """A group of processes that are supervised together, such as ovsdb-server and ovs-vswitchd.
 
-    `daemons` returns the servers that must be running. `start` passes each stopped server to a callback, and
-    then starts the stopped servers. `start` may raise VswitchctlError, OSError or subprocess.SubprocessError.
+    - `daemons()` returns the processes that must be running.
+    - `start(report)` calls `report` for each stopped process, and then starts the stopped processes. It may
+      raise VswitchctlError, OSError or subprocess.SubprocessError.
     """
 
     name: str
@@ -37,7 +38,7 @@ class Servers(NamedTuple):
 
 
 class Supervisor:
-    """Runs a thread that watches a group of servers and restarts any server that exits."""
+    """Runs a thread that watches processes such as ovs-vswitchd, and restarts any process that exits."""
 
     def __init__(self, servers: Servers, log: RestartLog) -> None:
         self._servers = servers
@@ -71,10 +72,11 @@ class Supervisor:
             last_start = time.monotonic()
 
     def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
-        """Start the stopped servers, and return an error message and the names of the failed servers.
+        """Try once to start the supervised processes that are not running.
 
-        Both values are empty on success. `known` and `failed` are the values from the previous attempt, so
-        that the same failure is not reported twice.
+        Return an error message and the names of the processes that failed to start. Both are empty on
+        success. Pass the previous attempt's results as `known` and `failed`, so that an error is logged only
+        once.
         """
         try:
             self._servers.start(lambda daemon: None if known else self._record_restart(daemon))
@@ -97,7 +99,7 @@ class Supervisor:
         self._log.add(daemon.name, daemon.log)
 
     def _wait_for_exit(self) -> bool:
-        """Wait until a server exits. Return True if the supervisor was closed first."""
+        """Wait until a supervised process exits. Return True if the supervisor is shut down first."""
         with ExitStack() as stack:
             watched = []
             for daemon in self._servers.daemons():

@@ -1,7 +1,7 @@
-"""Run the supervisor process, which restarts the servers that `vswitchctl up` has started.
+"""Run the supervisor, which restarts the ovsdb-server and ovs-vswitchd processes of `vswitchctl up`.
 
-The supervisor is independent of the vswitchctl daemon. The servers are therefore not children of the daemon,
-and keep running when the daemon exits.
+The supervisor is a separate process. The supervised processes are therefore not children of the vswitchctl
+daemon, and keep running when the daemon exits.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def has_supervisor_died(settings: Settings) -> bool:
 
 
 def start_supervisor(settings: Settings) -> None:
-    """Start the supervisor if it does not run and there are servers to supervise."""
+    """Start the supervisor process, unless it is already running or has no processes to watch."""
     if supervisor_pid(settings) is not None or not Embedded(settings).servers():
         return
     with (settings.state_dir / "daemon.log").open("ab") as output:
@@ -55,7 +55,7 @@ def start_supervisor(settings: Settings) -> None:
 
 
 def stop_supervisor(settings: Settings) -> None:
-    """Stop the supervisor, and wait until it can no longer restart any server."""
+    """Stop the supervisor process and wait until it has exited, so that it restarts nothing afterwards."""
     pid = supervisor_pid(settings)
     if pid is not None:
         end_process(pid, START_TIMEOUT)
@@ -63,7 +63,7 @@ def stop_supervisor(settings: Settings) -> None:
 
 
 def main() -> None:
-    """Supervise the servers until this process receives SIGTERM."""
+    """Restart ovsdb-server and ovs-vswitchd whenever they exit, until this process receives SIGTERM."""
     settings = Settings()
     logs.set_up(settings.log_level, settings.log_format)
     stop_read, stop_write = os.pipe()
@@ -73,7 +73,7 @@ def main() -> None:
         for servers in Embedded(settings).servers():
             stack.enter_context(closing(Supervisor(servers, log))).start()
         os.read(stop_read, 1)
-    # Skip the garbage collection at exit, because a restart has to wait until this process has exited.
+    # Skip the final garbage collection to exit faster, because restarting vswitchctl waits for this exit.
     gc.freeze()
 
 
