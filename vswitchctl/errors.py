@@ -53,7 +53,7 @@ class InvalidTopology(UserError):
 
 
 class Conflict(UserError):
-    """A device, name or number already belongs to another topology or to another program."""
+    """A device, name or numeric ID is already in use by another topology or another program."""
 
 
 class Outdated(Conflict):
@@ -73,7 +73,7 @@ class Aborted(UserError):
 
 
 class RetryableError(VswitchctlError):
-    """The same call may succeed later, without a change of the topology."""
+    """The operation failed, but a later retry may succeed without any change to the topology."""
 
     retryable: ClassVar[bool] = True
 

@@ -10,7 +10,7 @@ Item = TypeVar("Item")
 
 
 class FairQueue(Generic[Item]):
-    """Holds one FIFO queue for each share, and at most `size` items in total. It is not thread-safe."""
+    """Holds one FIFO queue per sender, and at most `size` items in total. It is not thread-safe."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -21,7 +21,10 @@ class FairQueue(Generic[Item]):
         return self._length
 
     def put(self, share: Hashable, item: Item) -> Item | None:
-        """Add an item. If that exceeds the size, drop the oldest item of the largest share and return it."""
+        """Add an item to the queue of the sender that `share` identifies.
+
+        If the total size limit is exceeded, drop the oldest item of the longest queue and return that item.
+        """
         self._queues.setdefault(share, deque()).append(item)
         self._length += 1
         if self._length <= self._size:
@@ -29,7 +32,7 @@ class FairQueue(Generic[Item]):
         return self._take_from(max(self._queues, key=lambda name: len(self._queues[name])))
 
     def take(self) -> Item:
-        """Remove and return the next item, serving the shares in turn. The queue must not be empty."""
+        """Remove and return the next item, serving the senders in turn. The queue must not be empty."""
         share = next(iter(self._queues))
         self._queues.move_to_end(share)
         return self._take_from(share)

@@ -1,11 +1,12 @@
-"""The interface between the network features and the engines, such as the validator and the compiler.
+"""The plug-in interface through which network features, such as NAT, extend vswitchctl.
 
-A feature is a folder in `vswitchctl/features/`. Each engine reserves a file name, such as `checks.py` or
-`compile.py`. A feature's file with that name defines `HOOKS`, an instance of the engine's subclass of
-`Hooks`. A feature has only the files that it needs, and is not registered anywhere else.
+A feature is a folder in `vswitchctl/features/`, and needs no registration. Each core component ("engine")
+looks for a fixed file name in that folder. For example, the validator loads `checks.py`, and the compiler
+loads `compile.py`. Each file defines `HOOKS`, an instance of the component's subclass of `Hooks`. All files
+are optional, and docs/design/features.md lists their names.
 
-An engine imports these files only when it first needs them. For example, `vswitchctl validate` does not
-import `runtime.py` and its drivers. docs/design/features.md lists the reserved file names.
+The files are imported on first use. For example, `vswitchctl validate` does not import `runtime.py` and its
+drivers.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ FEATURES_PACKAGE = "vswitchctl.features"
 
 
 class Hooks:
-    """The functions that a feature supplies to one engine. Each engine defines a subclass."""
+    """The callbacks through which a network feature extends a component such as the compiler.
+
+    Each component defines its own subclass.
+    """
 
     module: ClassVar[str]
     """The name of the module in which each feature defines these hooks, such as `checks`."""
@@ -40,7 +44,7 @@ class Feature:
     name: str
 
     def load_hooks(self, hooks_class: type[EngineHooks]) -> EngineHooks | None:
-        """Return the feature's hooks for one engine, or None if the feature has no file for that engine."""
+        """Import and return this feature's hooks of the given class, or None if it defines none."""
         module_name = f"{FEATURES_PACKAGE}.{self.name}.{hooks_class.module}"
         if find_spec(module_name) is None:
             return None
@@ -61,9 +65,10 @@ _loaded_hooks: dict[type[Hooks], Mapping[str, Any]] = {}
 
 
 def load_hooks(hooks_class: type[EngineHooks]) -> Mapping[str, EngineHooks]:
-    """Return the hooks of all features for one engine, by feature name and in alphabetical order.
+    """Return every feature's hooks of the given class, keyed and sorted by feature name.
 
-    Do not call this function while the engine is being imported, because the features import the engine.
+    Do not call this function at import time from the component that defines `hooks_class`. The features
+    import that component, so the import would be circular.
     """
     if hooks_class not in _loaded_hooks:
         _loaded_hooks[hooks_class] = {

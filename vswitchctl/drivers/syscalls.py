@@ -26,9 +26,10 @@ def check_result(result: int, call: str) -> int:
 
 
 def setns(descriptor: int, kinds: int = CLONE_NEWNET) -> None:
-    """Move the calling thread into the namespace of a namespace file, or into the namespaces of a pidfd.
+    """Move the calling thread into existing namespaces.
 
-    A process with several threads cannot enter a mount namespace. A PID namespace applies only to children.
+    `descriptor` is an open namespace file or a pidfd. A process with several threads cannot enter a mount
+    namespace. Entering a PID namespace affects only child processes.
     """
     check_result(LIBC.setns(descriptor, kinds), "setns")
 
@@ -39,6 +40,6 @@ def unshare(kinds: int = CLONE_NEWNET) -> None:
 
 
 def mount(source: str, target: str, kind: str = "none", options: str = "", *, flags: int = 0) -> None:
-    """Mount a file system of this kind, or bind or change a mount as the flags specify."""
+    """Mount a file system, create a bind mount or change an existing mount, depending on `flags`."""
     result = LIBC.mount(source.encode(), target.encode(), kind.encode(), flags, options.encode())
     check_result(result, f"mount {target}")

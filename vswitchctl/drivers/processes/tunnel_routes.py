@@ -76,9 +76,9 @@ class TunnelRoutes:
         ]
         if not adding:
             return self._run(deleting)
-        # Always send a command on a separate connection before adding routes. After replying, ovs-vswitchd
-        # reads the kernel's route changes before it accepts the next connection (vswitchd/ovs-vswitchd.c).
-        # Its copy of a deleted local route is therefore gone before the new route is added.
+        # Before adding routes, send at least one command to ovs-vswitchd on a separate connection.
+        # Between connections, ovs-vswitchd reads the kernel's route changes (vswitchd/ovs-vswitchd.c).
+        # A local route that the kernel deleted must vanish from ovs-vswitchd before a new route is added.
         return self._run(deleting or [("version",)]) or self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:

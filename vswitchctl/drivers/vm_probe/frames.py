@@ -1,6 +1,7 @@
-"""Build the frames that ask a VM for an address, and read the frames in which a VM names its addresses.
+"""Build ARP and ICMPv6 probes for VMs, and read the VMs' addresses from the replies.
 
-No probe may look like an address conflict to a VM, or change the VM's cache entry for a real neighbour.
+A probe must not look like an address conflict to a VM. A probe must also not change the VM's cache entry for
+a real neighbour.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ PROBE_MAC: Final = "02:76:73:68:6c:74"
 """The source MAC address of all probes, a locally administered address that spells 'vshlt' in ASCII."""
 
 _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
-"""The interface identifier of PROBE_MAC (RFC 4291 appendix A)."""
+"""This IPv6 interface identifier is derived from the probes' MAC address (RFC 4291 appendix A)."""
 
 _PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
 _BROADCAST, _ALL_NODES_MAC, _ALL_NODES = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "ff02::1"
@@ -32,12 +33,15 @@ _ARP_TARGET: Final = slice(-4, None)
 
 @lru_cache(maxsize=8192)
 def unicast_probe(mac: str, tag: int, address: str) -> bytes:
-    """Return a frame that asks the NIC with this MAC address for an address such as '10.1.0.5/24'.
+    """Return an ARP probe or neighbour solicitation that tests whether a VM's NIC has an address.
 
-    The frame names the NIC's own MAC address as the address for the reply, so the reply goes no further than
-    the switch port. An ARP probe with the receiver's own MAC address is not a conflict (RFC 5227 section
-    2.1.1), and its sender address 0.0.0.0 enters no cache. A host ignores a solicitation for a tentative
-    address if the solicitation has a unicast source (RFC 4862 section 5.4.3).
+    `address` has the form '10.1.0.5/24'. The probe directs the reply to the NIC's own MAC address, so the
+    reply goes no further than the switch port.
+
+    The probe does not disturb the VM:
+    - An ARP probe with the receiver's own MAC address is not a conflict (RFC 5227 section 2.1.1).
+    - The VM does not cache the ARP sender address, which is 0.0.0.0.
+    - The VM ignores a solicitation for a tentative address if the source is unicast (RFC 4862 section 5.4.3).
     """
     target = ip_interface(address).ip
     if target.version == 4:
@@ -47,10 +51,11 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 
 @lru_cache(maxsize=1024)
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
-    """Return the frames for a NIC that ignored `unicast_probe`, perhaps because its MAC address differs.
+    """Return broadcast or multicast probes for a NIC that did not reply to a unicast probe.
 
-    Some systems also ignore ARP packets that contain their own MAC address. For these systems, the result
-    includes an ordinary ARP request. Its sender is the network address of the subnet, which no host uses.
+    The NIC may have an unexpected MAC address. Some operating systems also ignore ARP packets that contain
+    their own MAC address, so the result includes an ordinary ARP request. The sender of that request is the
+    network address of the subnet, which no host uses.
     """
     interface = ip_interface(address)
     target = str(interface.ip)
@@ -65,19 +70,18 @@ def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
 
 
 def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
-    """Yield frames that make a NIC reveal which address it has instead of the expected address."""
+    """Yield probes that discover the actual IP address of a NIC that lacks the expected address."""
     interface = ip_interface(address)
     subnet = interface.network
     if isinstance(subnet, IPv6Network):
         # A VM replies to an all-nodes ping from the address that best matches the ping's source (RFC 6724).
-        # The probe therefore uses a source address in the expected subnet.
+        # Send the ping from the expected subnet to learn the VM's address in that subnet.
         source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
         echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
         if source != interface.ip:
             yield _icmpv6_frame(_ALL_NODES_MAC, tag, str(source), _ALL_NODES, echo)
         return
-    # The ARP probes differ only in their target address. A template is reused, because os-ken is slow at
-    # building hundreds of frames.
+    # Reuse one ARP frame and change only its target address, because os-ken builds hundreds of frames slowly.
     template = bytearray(unicast_probe(mac, tag, address)[: 46 if tag else 42])
     neighbourhood = IPv4Network((int(interface.ip), max(subnet.prefixlen, MAX_SEARCH_PREFIX)), strict=False)
     for candidate in neighbourhood:

@@ -17,7 +17,7 @@ MAX_SEARCHES: Final = 16
 """`probe_interfaces` searches for the actual IP address of at most this many unresponsive interfaces."""
 
 MAX_SENDERS: Final = 1024
-"""At most this many unexpected addresses are recorded for one device."""
+"""The probe records at most this many unexpected IP addresses for each TAP device."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,10 +36,10 @@ class ProbeTarget:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The addresses that the probed VMs used.
+    """The IP and MAC addresses that were seen in the frames of the probed VMs.
 
-    `senders` has a mapping for each device. It maps each IP address that the VM used to the VM's MAC address.
-    `is_complete` is False if replies may have been lost because the host received too many frames.
+    `senders[device][ip]` is the MAC address that used an IP address on a TAP device. `is_complete` is False
+    if replies may have been lost because the host received too many frames.
     """
 
     senders: dict[str, dict[str, str]]
@@ -47,7 +47,10 @@ class ProbeResult:
 
 
 def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeResult:
-    """Probe until each interface has replied in each of its IP versions, or until the timeout has passed."""
+    """Probe VM interfaces until all of them have replied or the timeout has passed.
+
+    A dual-stack interface must reply over both IPv4 and IPv6.
+    """
     senders: dict[str, dict[str, str]] = {target.device: {} for target in targets}
     expected = {
         (target.device, address.partition("/")[0]): (number, ":" in address)
@@ -61,8 +64,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
             for position, (number, is_ipv6) in enumerate(sorted(waiting)):
                 search = attempt == 2 and position < MAX_SEARCHES
                 taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
-            # Sending can use up most of an attempt's time, so a tenth of the timeout is always left for the
-            # replies.
+            # Wait at least a tenth of the timeout for replies, because sending the probes can be slow.
             deadline = max(started + timeout * (attempt + 1) / MAX_ATTEMPTS, time.monotonic() + timeout / 10)
             for device, frame in taps.receive(deadline):
                 sender = frames.sender_of(frame) if device in senders else None
@@ -79,7 +81,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
 
 
 def _probes(target: ProbeTarget, is_ipv6: bool, attempt: int, search: bool) -> Iterator[bytes]:
-    """Yield the frames of one attempt. Only an interface that ignored two attempts receives broadcasts."""
+    """Yield the frames of one attempt to probe an interface. The third attempt adds broadcasts."""
     addresses = [address for address in target.addresses if (":" in address) == is_ipv6]
     for address in addresses:
         yield frames.unicast_probe(target.mac, target.tag, address)

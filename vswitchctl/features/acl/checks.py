@@ -39,7 +39,7 @@ IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
 
 
 def groups(subject: Subject) -> Iterator[Issue]:
-    """Check that no group is empty, and that the members of each group exist and belong to one tenant."""
+    """Check that no ACL group is empty, and that a group's interfaces exist and share one tenant."""
     for name, group in subject.groups.items():
         yield from _check_group(subject, group, ("groups", name))
 
@@ -158,7 +158,7 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
 
 
 def _acl_check_key(node: Namespace | Vm, interface: Interface) -> tuple[str, str, tuple[str, ...]]:
-    """Return a key that is equal for interfaces whose ACL checks have the same result."""
+    """Return an interface's tenant, network and ACL list, which determine if its ACLs are valid."""
     return node.tenant, interface.network, interface.acls
 
 
@@ -196,12 +196,15 @@ def check_interface_acls(subject: Subject, placed: PlacedInterface, path: Path) 
 
 @lru_cache(maxsize=MAX_CACHED_TOPOLOGIES)
 def _interface_cache(topology_name: str) -> Latest[tuple[PlacedInterface, ...]]:
-    """Return a separate cache for each topology, so that a policy change does not read all nodes."""
+    """Return a topology's cache of interfaces with ACLs, so an ACL edit need not scan all nodes."""
     return Latest(_find_representatives)
 
 
 def _users_of_changed_acls(subject: Subject, changed: Iterable[tuple[str, str]]) -> Iterator[Issue]:
-    """Check one interface for each combination of tenant, router and ACLs that a policy change affects."""
+    """Validate the interfaces whose ACLs are affected by a change.
+
+    If several interfaces have the same tenant, router and ACL list, only the first interface is checked.
+    """
     affected = {*subject.acls, *(name for section, name in changed if section == "acls")}
     users: dict[tuple[object, ...], PlacedInterface] = {}
     for placed in _interface_cache(subject.topology.name)(subject.topology.nodes):
@@ -230,7 +233,7 @@ def _check_peer_tenants(subject: Subject, placed: PlacedInterface, path: Path) -
 
 
 def _reachable_tenants(subject: Subject, placed: PlacedInterface) -> set[str]:
-    """Return the tenant of an interface, and the tenants that the router of its network connects."""
+    """Return the tenants that an interface can reach, directly or through its network's router."""
     name = subject.routers.get(placed.interface.network)
     router = subject.topology.routers.get(name or "")
     return {placed.node.tenant} | (set() if router is None else {router.tenant, *router.connects})
@@ -267,12 +270,12 @@ def _check_stateless_first(subject: Subject, placed: PlacedInterface, path: Path
 
 
 def check_routed_peers(subject: Subject) -> Iterator[Issue]:
-    """Report rules whose peer is in a routed network but has no IP address.
+    """Report ACL rules that refer to an interface without an IP address in a routed network.
 
-    Such a peer is matched by its MAC address, which the router rewrites.
+    The rule could match that interface only by its MAC address, but the router rewrites MAC addresses.
     """
     routers = subject.routers
-    # Check each valid peer only once, because many rules may name the same large group.
+    # Check each valid source or destination only once, because many rules may name the same large group.
     valid_peers = set[Peer]()
     for name, acl in subject.acls.items() if routers else ():
         for number, rule in enumerate(acl):

@@ -1,4 +1,4 @@
-"""Notes about ACL rules that no packet reaches, and about unused ACLs and groups."""
+"""Report unreachable ACL rules, unused ACLs and unused groups as informational notes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vswitchctl.topology.loading.marked_data import Path, path_text, place_in
 from vswitchctl.topology.notes import policy_users, unused_note
 
 MAX_NAMED_RULES: Final = 4
-"""A note about an unreachable ACL rule lists at most this many of the earlier rules that hide the rule."""
+"""A note about a shadowed ACL rule lists at most this many of the rules that shadow it."""
 
 
 def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: str, remedy: str) -> Finding:
@@ -21,7 +21,7 @@ def _note(topology: Topology, sources: Mapping[str, str], path: Path, message: s
 
 
 def unused_policy_notes(topology: Topology, sources: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield a note for each ACL and each group that applies to no interface."""
+    """Yield an informational note for each unused ACL and each unused address group."""
     used_acls = {acl for user in policy_users(topology) for acl in user.acls}
     for name in topology.acls:
         if name not in used_acls:
@@ -56,7 +56,7 @@ def unused_policy_notes(topology: Topology, sources: Mapping[str, str]) -> Itera
 
 
 def hidden_rule_notes(topology: Topology, sources: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield a note for each rule whose packets are all matched by earlier rules."""
+    """Yield a note for each ACL rule that is completely shadowed by earlier rules."""
     try:
         for hidden in hidden_rules(topology, (user.acls for user in policy_users(topology))):
             yield _note(topology, sources, ("acls", *hidden.rule), *_describe(topology, sources, hidden))
@@ -69,7 +69,7 @@ def hidden_rule_notes(topology: Topology, sources: Mapping[str, str]) -> Iterato
 
 
 def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule) -> tuple[str, str]:
-    """Return the message and the remedy of the note about a hidden rule."""
+    """Return the message and the suggested fix for an ACL rule that earlier rules shadow."""
     acl, position = hidden.rule
     action = topology.acls[acl][position].action
 
@@ -85,7 +85,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
         details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
         return f"rule {rule.position + 1}{other_acl} ({details})"
 
-    # If the note cannot list all earlier rules, prefer the rules whose action contradicts the hidden rule.
+    # If too many rules shadow this rule to list them all, prefer the rules with the opposite action.
     named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
     names = [name_of(rule) for rule in named]
     if len(hidden.hidden_by) > len(named):
@@ -117,7 +117,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
 
 
 def _describe_conflict(action: str, *, is_total: bool) -> str:
-    """Say that earlier rules do the opposite of a hidden rule's action, for all or some of its packets."""
+    """Return a sentence that says that earlier rules block what a rule allows, or vice versa."""
     if action == "allow":
         if is_total:
             return "Earlier rules block all packets that this rule is meant to allow"

@@ -1,4 +1,4 @@
-"""Attach the compiled ACLs to ports and bridges. A changed rule usually changes no port."""
+"""Attach compiled ACLs to ports and bridges. Editing a rule usually leaves the ports unchanged."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ def _interface_acls(
     numbers: Mapping[Names, int],
     coverage: Mapping[int, Coverage],
 ) -> tuple[dict[str, PortAcl], set[str]]:
-    """Return the ACLs of the interfaces, and the interfaces that have ACLs but no conntrack zone."""
+    """Return the ACL settings of each interface, and the interfaces that cannot be filtered.
+
+    An interface with ACLs cannot be filtered if it has no conntrack zone.
+    """
     acls, without_zone = {}, set()
     for end, endpoint in endpoints.items():
         if names := endpoint.interface.acls:

@@ -1,4 +1,4 @@
-"""Compile ACLs into rule sets in which the names of peers are resolved to addresses."""
+"""Compile ACLs into rule sets, and resolve named sources and destinations to addresses."""
 
 from __future__ import annotations
 
@@ -29,17 +29,16 @@ FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
 
 
 CachedRule = tuple[tuple[object, ...], AclRule]
-"""A cache entry consists of the inputs of an ACL rule and the rule that was compiled from these inputs."""
+"""A cache entry holds the compiler's inputs for one ACL rule, followed by the compiled rule."""
 
 
 class _CachedSet(NamedTuple):
-    """A cached rule set, together with the inputs from which the set was compiled.
+    """A compiled list of ACLs, cached together with its inputs so that changes can be detected.
 
-    - `made_of` contains the number of the set, the sequence numbers of the rules, and the ACLs.
-    - `groups` contains the groups to which the rules refer.
-    - `conjunctions` contains the OpenFlow conjunction IDs, which are hashes of the rules' names. The value is
-      None after a hash collision.
-    - `rules` contains the cached rules, keyed by ACL and sequence number.
+    - `made_of` contains the ID of the list, the sequence numbers of the rules, and the ACL definitions.
+    - `groups` contains the address groups that the rules use.
+    - `conjunctions` contains the rules' hashed OpenFlow conjunction IDs, or None after a hash collision.
+    - `rules` contains the compiled rules, keyed by ACL name and sequence number.
     """
 
     made_of: tuple[object, ...]
@@ -58,7 +57,7 @@ class _CachedSet(NamedTuple):
 
 
 class AclSets:
-    """Compiles ACLs incrementally, and reuses the objects of unchanged rule sets, rules and peers."""
+    """Compiles ACLs incrementally, and reuses unchanged rule sets, rules and resolved addresses."""
 
     def __init__(self) -> None:
         self._layout: tuple[object, ...] = ()
@@ -69,9 +68,10 @@ class AclSets:
     def __call__(
         self, topology: Topology, numbers: Mapping[Names, int], places: Places = NO_PLACES
     ) -> tuple[AclSet, ...]:
-        """Return one compiled rule set for each list of ACLs in `numbers`, in the same order.
+        """Compile each list of ACLs into one rule set, and return the sets in the order of the lists.
 
-        `numbers` and `places` must belong to `topology`.
+        `numbers` maps each list of ACL names to the ID of its rule set. `places` holds the sequence numbers
+        of the rules. Both arguments must belong to `topology`.
         """
         layout = topology.name, topology.nodes, topology.networks
         layout_changed = not same(self._layout, layout)
@@ -132,9 +132,9 @@ class AclSets:
         )
 
     def _terms(self, topology: Topology, peer: Peer) -> tuple[AddressTerm, ...] | None:
-        """Return the addresses of a rule's peer, or None if the rule matches any address.
+        """Return the remote addresses that an ACL rule matches, or None if it matches any address.
 
-        The result stays cached while the peer's group is unchanged.
+        The addresses of a group are cached until the group changes.
         """
         if not peer.named:
             return None
@@ -180,7 +180,7 @@ def _compile_rule(
 
 
 def peer_terms(topology: Topology, peer: Peer) -> Iterator[AddressTerm]:
-    """Yield the addresses that a rule's peer matches. A network or group may have no addresses."""
+    """Yield the addresses of an ACL rule's source or destination. The result may be empty."""
     ((kind, name),) = peer.named.items()
     if kind == "cidr":
         yield _term(address_range(name))
@@ -206,9 +206,9 @@ def _term(found: Range) -> AddressTerm:
 
 
 def remove_covered_terms(terms: Iterable[AddressTerm]) -> list[AddressTerm]:
-    """Return the sorted prefixes, omitting each prefix that another prefix contains.
+    """Return the prefixes in sorted order, without any prefix that lies inside a larger prefix.
 
-    Adjacent prefixes are not merged, so that adding an address does not change its neighbours.
+    Adjacent prefixes are not merged, so that adding an address leaves the neighbouring prefixes unchanged.
     """
     outermost: list[AddressTerm] = []
     for term in sorted(set(terms), key=lambda prefix: (prefix.family, prefix.value, prefix.mask)):

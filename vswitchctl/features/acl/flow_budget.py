@@ -29,9 +29,10 @@ MAX_ACL_FLOWS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class AclCost:
-    """The number of flows that each rule of an ACL needs on a bridge.
+    """The number of OpenFlow flows that each rule of an ACL needs on a bridge.
 
-    A bridge needs these flows once for each distinct ACL list that contains the ACL.
+    The flows are repeated for each distinct list of ACLs. For example, if one interface uses [web] and
+    another uses [web, ssh], the bridge holds the flows of 'web' twice.
     """
 
     name: str
@@ -43,11 +44,12 @@ class AclCost:
 
 
 def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
-    """Return the number of flows that a rule needs.
+    """Return the number of OpenFlow flows that an ACL rule needs.
 
-    A rule with m peers and n ports needs m + n flows and one flow for the verdict, never m times n flows. If
-    the rule logs, each verdict needs three flows. `peer_families` counts the rule's peers by IP version. MAC
-    addresses are counted under the key 0.
+    With a conjunctive match, m addresses and n ports need m + n flows instead of m times n. One more flow
+    applies the verdict. If the rule logs, each verdict needs three flows.
+
+    `peer_families` counts the rule's addresses by IP version. MAC addresses are counted under the key 0.
     """
     verdicts = 3 if rule.logs_opening else 1
     flows, conjunctive = 0, False
@@ -63,7 +65,7 @@ def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
 def acl_costs(topology: Topology, names: Iterable[str] | None = None) -> tuple[AclCost, ...]:
     """Return the flow counts of the ACLs in `names`, or of all ACLs. The topology must be valid."""
     chosen = topology.acls if names is None else names
-    # Many rules may name one large group, so the addresses of each peer are compiled and counted once.
+    # Compile and count the addresses of a group only once, because many rules may use one large group.
     compile_sets, families = AclSets(), dict[Peer, Counter[int]]()
     costs = []
     for name in chosen:
@@ -105,13 +107,13 @@ def check_acl_costs(costs: Iterable[AclCost], place: Callable[[Path], Place]) ->
 
 
 def _measure_acls(topology: Topology) -> Usage:
-    """Count the flows of all ACLs on the host that needs the most. The topology must be valid.
+    """Return the highest number of ACL flows that any host needs. The topology must be valid.
 
-    A bridge has the flows of an ACL once for each different list of ACLs that its interfaces name.
+    On each bridge, interfaces share their flows only if they have identical lists of ACLs.
     """
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
     if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
-        return Usage()  # Even if every ACL has the maximum size, the sum is within the limit.
+        return Usage()  # The total is within the flow limit even if every ACL has the maximum size.
     attached, hosts = wires(topology).attached, placement(topology)
     uses = {(attached[interface.network].get(end, ""), interface.acls) for end, interface in filtered.items()}
     costs = {cost.name: cost.flows for cost in acl_costs(topology)}

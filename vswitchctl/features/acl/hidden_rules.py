@@ -1,8 +1,8 @@
-"""Find the ACL rules that no packet reaches, because earlier rules match all of their packets.
+"""Find hidden (shadowed) ACL rules, which never apply because earlier rules match first.
 
-The search picks one packet that a rule matches, and looks up the first rule that matches this packet. If the
-lookup finds the same rule, the rule is not hidden. Otherwise, the search removes all packets of the earlier
-rule and continues with the remaining packets. Most rules therefore need only one lookup.
+To test a rule, the search picks a sample packet that the rule matches. If no earlier rule matches the sample,
+the tested rule is not hidden. Most rules need only this one lookup. If an earlier rule matches, the search
+excludes all packets of that earlier rule and picks a new sample.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from vswitchctl.model.topology import Topology
 
 BASE_STEPS: Final = 200_000
 STEPS_PER_RULE: Final = 50
-"""The search in one file may take BASE_STEPS, plus this number of steps for each rule."""
+"""Each ACL rule adds this many steps to the work limit of the search for shadowed rules."""
 
 
 class RuleId(NamedTuple):
@@ -31,14 +31,14 @@ class RuleId(NamedTuple):
 
 
 class HiddenRule(NamedTuple):
-    """A hidden rule, and the earlier rules that together match all of its packets."""
+    """An ACL rule that never applies, and the earlier rules that shadow it."""
 
     rule: RuleId
     hidden_by: tuple[RuleId, ...]
 
 
 class SearchLimitReached(Exception):
-    """The search has used all of its steps. `rule` is the first rule that it has not checked."""
+    """The search for shadowed rules reached its work limit. `rule` is the first unchecked rule."""
 
     def __init__(self, rule: RuleId) -> None:
         super().__init__(rule)
@@ -46,9 +46,10 @@ class SearchLimitReached(Exception):
 
 
 class _AclIndex:
-    """Finds the rules of one ACL that match a packet of one direction and one IP version.
+    """An index that finds the ACL rules that match a packet.
 
-    A set of rules is an integer in which bit n stands for the rule at position n.
+    Each index covers one ACL, one direction and one IP version. Sets of rules are bitmaps, in which bit n
+    represents the rule at position n.
     """
 
     def __init__(self, rules: Sequence[Rule], direction: str, version: int, peers: PeerAddresses) -> None:
@@ -89,9 +90,9 @@ class _Search:
         self._steps_left = BASE_STEPS + STEPS_PER_RULE * sum(map(len, topology.acls.values()))
 
     def hiding_rules(self, rule_id: RuleId, earlier_acls: Sequence[str]) -> set[RuleId]:
-        """Return the earlier rules that together hide a rule, or an empty set if a packet can reach it.
+        """Return the earlier rules that shadow the given rule, or an empty set if it is reachable.
 
-        `earlier_acls` lists the ACLs that are evaluated before the ACL of the rule.
+        `earlier_acls` lists the ACLs that are evaluated before the rule's own ACL.
         """
         rule = self._acls[rule_id.acl][rule_id.position]
         hiding = set[RuleId]()
@@ -109,9 +110,9 @@ class _Search:
     def _covering_rules(
         self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, addresses: Ranges
     ) -> set[RuleId] | None:
-        """Return earlier rules that together match all packets of a rule for the given peer addresses.
+        """Return the earlier rules that shadow the given rule for traffic to or from `addresses`.
 
-        Return None if at least one of these packets reaches the rule.
+        Return None if some of that traffic reaches the given rule.
         """
         rule, peers = self._acls[rule_id.acl][rule_id.position], self._peers[version]
         remaining = [(addresses, services(rule))] if addresses else []
@@ -127,8 +128,8 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # Also test the rule's highest address and port. This ends the search early if the rule extends
-            # the ranges of earlier rules.
+            # As a shortcut, test a packet with the highest address and port that the rule matches.
+            # A rule is not shadowed if its address or port range extends beyond all earlier rules.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None
@@ -164,10 +165,10 @@ class _Search:
 
 
 def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> Iterator[HiddenRule]:
-    """Yield the hidden rules of a valid topology. Raises SearchLimitReached.
+    """Yield the ACL rules that earlier rules shadow completely. The topology must be valid.
 
-    `acl_lists` has the ACLs of every interface and port group. Rules of another ACL hide a rule only if the
-    rule is hidden in every list that contains its ACL.
+    `acl_lists` has the ACL list of every interface and port group. A rule that is shadowed in one list but
+    reachable in another list is not reported. Raises SearchLimitReached if the search needs too many steps.
     """
     predecessors = defaultdict[str, dict[tuple[str, ...], None]](dict)
     for acl_list in dict.fromkeys(acl_lists):

@@ -41,9 +41,10 @@ class _LoggingRule:
 
 
 class _TokenBucket:
-    """A token bucket that holds one second of log lines, like the committed bucket of RFC 2697.
+    """A token bucket that limits the rate of log lines, like the committed bucket of RFC 2697.
 
-    `left_out` counts the lines that were suppressed since the last written line.
+    The bucket holds enough tokens for one second. `left_out` counts the lines that were suppressed since the
+    last written line.
     """
 
     def __init__(self, now: float) -> None:
@@ -95,10 +96,10 @@ class AclLog:
         return ()
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Return the log lines with a number above `after`. Wait up to `timeout` seconds for a new line.
+        """Return the ACL log lines whose sequence number is above `after`.
 
-        The numbering restarts with the daemon. If `after` is higher than the latest number, all lines are
-        therefore returned.
+        Wait up to `timeout` seconds for a new line. If `after` is above the latest sequence number, return
+        all lines, because a restart of the daemon resets the numbering.
         """
         if after > self._last:
             after = 0

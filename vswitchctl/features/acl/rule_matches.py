@@ -1,7 +1,7 @@
-"""Represent the packets that an ACL rule matches as ranges of numbers.
+"""Represent the packets that an ACL rule matches as integer ranges, so rules can be compared.
 
-For one IP version, a rule matches the product of two sets: its peers and its services. A service is an IP
-protocol together with a destination port or an ICMP type.
+For one IP version, a rule matches every combination of its remote addresses ("peers") and its services. A
+service is an IP protocol together with a destination port or an ICMP type.
 """
 
 from __future__ import annotations
@@ -23,17 +23,20 @@ Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
 
 FRAGMENT: Final = 1 << 16
-"""This offset is added to the port or the ICMP type of a fragmented packet."""
+"""Adding this offset to a port or ICMP type distinguishes fragmented packets from whole packets."""
 
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
 SYMBOLS: Final = 1 << 128
-"""Numbers above this value are symbols, which are placeholders for interfaces without a declared address."""
+"""Integers above this value are placeholders for interfaces whose IP address is not declared."""
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""After this many addresses have been resolved, the peers of further rules are compared only by name."""
+"""Stop resolving the sources and destinations of ACL rules after this many addresses.
+
+The remaining sources and destinations are compared only by name.
+"""
 
 _first, _last = itemgetter(0), itemgetter(1)
 
@@ -50,7 +53,7 @@ def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
 
 
 def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
-    """Return the part of `ranges` inside `cover`, the part outside it, and the number of steps needed."""
+    """Return the intersection of `ranges` and `cover`, the rest of `ranges`, and the work in steps."""
     if ranges is cover or cover is ALL_PEERS:
         return ranges, (), 1
     start = bisect_left(ranges, cover[0][0], key=_last)
@@ -97,11 +100,11 @@ def _services(
 
 
 class PeerAddresses:
-    """The addresses of all peers that the rules of a topology name, for one IP version.
+    """The IPv4 or IPv6 addresses of all sources and destinations ("peers") in a topology's ACLs.
 
-    The file does not state the address of every interface. An interface without an address is matched by its
-    MAC address, and the address of an interface with `ip: auto` depends on what the daemon has stored. Each
-    such interface is represented by a symbol, which is a number above all addresses.
+    The topology file does not state the IP address of every interface. Some interfaces are matched only by
+    MAC address, and the daemon chooses the address for `ip: auto`. Each unknown address is represented by a
+    placeholder ("symbol"), which is an integer above all real addresses.
     """
 
     def __init__(self, topology: Topology, version: int) -> None:
@@ -114,10 +117,10 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """This index finds the peers that contain a prefix, by the prefix's size and first address."""
+        """`_by_size[size][first_address]` lists the ACL sources and destinations with that IP prefix."""
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
-        """This counter measures the work of address lookups since the caller last reset the counter."""
+        """The work spent on address lookups, which the caller counts against its limit and resets."""
         for rules in topology.acls.values():
             for rule in rules:
                 if rule.peer not in self._numbers:
@@ -127,18 +130,23 @@ class PeerAddresses:
         return self._numbers[peer]
 
     def matched(self, peer_number: int) -> Ranges:
-        """Return the addresses and the address placeholders that a rule's peer is certain to match."""
+        """Return the address ranges that an ACL rule's source or destination is certain to include.
+
+        An interface with an unknown address appears as a placeholder.
+        """
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return one or two alternative sets of address ranges that describe a rule's peer.
+        """Return one or two representations of an ACL source or destination as address ranges.
 
-        Earlier rules match the whole peer if they match all ranges of either set.
+        The first uses placeholders for unknown addresses. The second replaces placeholders with the subnets
+        in which the addresses must lie. To shadow a rule, earlier rules need to cover only one
+        representation.
         """
         return self._alternatives[peer_number]
 
     def containing(self, address: int) -> frozenset[int]:
-        """Return the numbers of the peers that match an address or an address placeholder."""
+        """Return the IDs of the ACL sources and destinations that include the given address."""
         if address not in self._containing:
             self._containing[address] = frozenset().union(
                 *(prefixes.get(address - address % size, ()) for size, prefixes in self._by_size.items())
@@ -164,7 +172,11 @@ class PeerAddresses:
             self._by_size[last - first + 1].setdefault(first, []).append(number)
 
     def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-        """Yield each prefix or address placeholder of a peer, with a range that is certain to contain it."""
+        """Yield (prefix, enclosing range) pairs for the source or destination of an ACL rule.
+
+        An unknown address appears as a placeholder, which is paired with its subnet if the subnet is known.
+        Every other entry is paired with itself.
+        """
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
         if peer.network is not None:
@@ -188,9 +200,10 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Pair an address placeholder with each subnet in which the real address may be.
+        """Return a (placeholder, subnet) pair for each subnet of a network.
 
-        The placeholder `symbol` represents VMs that join a network through libvirt.
+        The placeholder `symbol` represents the unknown addresses of VMs that join the network through
+        libvirt.
         """
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]
@@ -200,7 +213,7 @@ class PeerAddresses:
         return number, number
 
     def _ranges(self, subnets: Iterable[str]) -> Iterator[tuple[int, int]]:
-        """Yield the range of each subnet or address that has this IP version."""
+        """Yield the first and last address of each subnet. Skip subnets of the wrong IP version."""
         for text in subnets:
             self._addresses_read += 1
             address, _, length = text.partition("/")

@@ -42,9 +42,9 @@ _REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
 _REJECTS = re.compile(
     rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
 )
-"""This pattern matches the packet-in action that makes the daemon send a rejection to the sender.
+"""This pattern matches the packet-in action with which an ACL rejects a packet.
 
-A rule may also cause other packet-ins, for example for logging.
+The pattern does not match packet-in actions that only log the packet.
 """
 
 
@@ -84,7 +84,7 @@ def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -
 
 
 def _explain_implicit_verdict(context: Context, number: int, end: str, direction: str) -> str:
-    """Explain an ACL verdict that comes from a default or from the connection state, and not from a rule."""
+    """Explain an ACL verdict that results from the default policy or the connection state."""
     step = context.walk.steps[number]
     names = context.names(number).sets.get(context.walk.register(ACL_SET, number), "").split(" + ")
     acls = f"ACL {' or '.join(names)} on {end}" if any(names) else f"the ACLs of {end}"
@@ -105,12 +105,16 @@ def _explain_implicit_verdict(context: Context, number: int, end: str, direction
 
 
 def _explain_drop(drop: Drop) -> Decision:
-    """Name the rule or the default that denies the packet. Later tables only carry out that decision."""
+    """Explain which ACL rule, default policy or connection state blocked a traced packet.
+
+    An ACL table makes the decision, but a later table may carry out the drop.
+    """
     origins, walk, last = drop.origins, drop.walk, drop.last
     path = walk.way_to(last)
     number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
     step = walk.steps[number]
-    # Search only the commit tables for a reject action. A packet-in in the rule's own table is for logging.
+    # Look for reject actions only in the conntrack commit tables.
+    # A packet-in action in an ACL rule table only logs the packet.
     actions = [
         action
         for index in path
@@ -143,7 +147,7 @@ def _explain_drop(drop: Drop) -> Decision:
 
 
 def _find_allowing_step(origins: FlowOrigins, walk: Walk, last: int) -> int | None:
-    """Return the last step at which a rule of the topology file allowed the packet."""
+    """Return the index of the last trace step at which an explicit ACL rule allowed the packet."""
     for number in reversed(walk.way_to(last)):
         step = walk.steps[number]
         if step.table in ACL_TABLES and (cause := origins.owner(step)) and cause[1]:

@@ -52,7 +52,7 @@ def group_views(stored: Stored) -> Iterator[GroupView]:
 
 
 def _tenant(topology: Topology, members: Iterable[str]) -> str:
-    """Return the tenant of most members. In a valid topology, all members have the same tenant."""
+    """Return the most common tenant among a group's interfaces. A valid group has only one tenant."""
     tenants = Counter(filter(None, (tenant_of(topology, member) for member in members)))
     return tenants.most_common(1)[0][0] if tenants else ""
 
@@ -101,7 +101,7 @@ class AclCounterService:
         return tuple(view for stored in selected for view in acl_views(stored, counts))
 
     def _counts(self, topologies: Collection[str]) -> dict[int, tuple[int, int]]:
-        """Return the packet and byte counts of each ACL cookie, summed over the topologies' bridges."""
+        """Return the packet and byte counts of the ACL flows by cookie, summed over the bridges."""
         packets, byte_counts = Counter[int](), Counter[int]()
         last_pass = self._loop.snapshot().last_pass
         for bridge, spec in sorted(last_pass.desired.ovs.bridges.items()):

@@ -1,4 +1,4 @@
-"""Check bonds of uplinks."""
+"""Validate the configuration of bonded uplinks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 
 
 def check_bonds(subject: Subject) -> Iterator[Issue]:
-    """Check that each bond lists its interfaces, is not shared with the host and is on no remote switch."""
+    """Check that each bond has a list of member interfaces and can be created.
+
+    A bond cannot be shared with the host's own traffic, and cannot be created on a remote switch.
+    """
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink | Lan):
             continue

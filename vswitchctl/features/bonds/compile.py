@@ -26,9 +26,11 @@ from vswitchctl.model.topology import Bond, device_name
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
 """This table gives the MAC ageing time of a bond's bridge in seconds, for each bond mode.
 
-After a failover, Open vSwitch announces the MAC addresses that it still remembers. The mode balance-slb needs
-a short time, because it drops inbound frames from a locally learned MAC address as duplicates, except
-gratuitous ARP. The frames of a VM that has migrated away may therefore be dropped until its entry expires.
+After a failover, Open vSwitch announces only the MAC addresses that have not aged out.
+
+The mode balance-slb needs a short time. This mode drops an inbound frame as a duplicate if its source MAC
+address was learned locally, unless the frame is a gratuitous ARP. After a VM migrates to another host, its
+frames may therefore be dropped until its MAC address ages out.
 """
 
 
@@ -43,8 +45,8 @@ def add_bond(
 ) -> None:
     """Add the bridge of a bond, the bond port and the two patch ports to the desired state.
 
-    `node` and `link` are the topology entities that own these resources. `members` omits the devices that the
-    host itself uses, so that the uplink keeps working with the remaining devices.
+    `node` and `link` identify the uplink and its link in the topology file. `members` lists the NICs to bond.
+    The caller omits NICs that the host itself uses, so that the uplink works with the remaining NICs.
     """
     mode = bond.mode
     peer = PortKey(ports.bridge, device_name(node.topology, ports.patch.bridge, node.entity))

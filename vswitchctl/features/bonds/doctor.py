@@ -1,4 +1,4 @@
-"""Check bonds of uplinks: members without a link, and LACP that the other switch does not negotiate."""
+"""Diagnose bonded uplinks: report members whose link is down, and failed LACP negotiation."""
 
 from __future__ import annotations
 

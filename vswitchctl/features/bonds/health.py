@@ -1,4 +1,4 @@
-"""Judge the health of bonds by the links of their members and by LACP."""
+"""Determine the health of each bond from the link state and LACP state of its members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 
 
 class LacpNegotiations(Watcher):
-    """Records when the link of each bond member came up. Every such change starts a reconcile pass."""
+    """Records when each bond member's link came up, to give LACP time to negotiate.
+
+    Every link change triggers a reconcile pass, and that pass updates the recorded times.
+    """
 
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
@@ -40,9 +43,9 @@ class LacpNegotiations(Watcher):
         )
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
-        """Record the state of all bonds.
+        """Record the time at which each bond member began to wait for an LACP partner.
 
-        A member that has already had an LACP partner no longer counts as negotiating.
+        A member that loses its partner while its link stays up gets no new grace period.
         """
         now = time.monotonic()
         with self._lock:
@@ -65,7 +68,7 @@ def judge_bond(
     bond: BondState | None,
     negotiating: Collection[str] = (),
 ) -> HealthView:
-    """Return the health of a bond. `negotiating` names the members that may still find their partner."""
+    """Return the health of a bond. `negotiating` lists the members that are still negotiating LACP."""
     view, bond_name = uplink_view(uplink), f"{uplink.name} of {describe_place(uplink.place)}"
     failed = {name: state for name, state in states.items() if state is not LinkState.UP}
     without_partner = [name for name in (bond.without_partner if bond else ()) if name not in failed]
@@ -82,7 +85,7 @@ def judge_bond(
             sentences.append(f"The physical switch does not negotiate LACP on {refused}")
         return view(health=Health.DEGRADED, reason=". ".join(sentences))
     if refused:
-        # With lacp-fallback-ab, a bond without any partner works as active-backup: ovs-vswitchd.conf.db(5).
+        # A bond without an LACP partner works as active-backup (lacp-fallback-ab, ovs-vswitchd.conf.db(5)).
         return view(
             health=Health.DEGRADED,
             reason=(

@@ -11,7 +11,7 @@ from vswitchctl.reconcile.passes import Pass
 
 
 def _member_rows(last: Pass, _health: Sequence[HealthView]) -> list[Row]:
-    """Return for each member of each bond whether the member works."""
+    """Return one metric sample for each bond member: 1 if the member works, and 0 otherwise."""
     if last.ovs is None:
         return []
     ports = last.ovs.owned.ports

@@ -1,9 +1,8 @@
 """End the tracked connections that the ACLs or NAT rules no longer allow after a topology change.
 
-The switch checks packets from the initiator of a connection against the current ACLs, and marks a denied
-connection as ended (`openflow_apps/acl/`). A TCP initiator always sends acknowledgements, but a UDP initiator
-may never send again. After a policy change, this module therefore finds the denied UDP connections in
-conntrack and marks them.
+The switch ends a newly denied connection when the client sends its next packet (`openflow_apps/acl/`). A TCP
+client always sends acknowledgements, but a UDP client may never send again. This module therefore finds the
+denied UDP connections, and sets a bit in their ct_mark that blocks them.
 
 Connections with an outdated NAT translation are deleted (see `features/nat/outdated_connections.py`).
 """
@@ -38,7 +37,7 @@ LOG = logging.getLogger(__name__)
 
 
 ZonesByAcls = Mapping[Acls, Mapping[int, str]]
-"""This type maps each list of ACLs to the interfaces that use the list, keyed by conntrack zone."""
+"""Interfaces grouped by their list of ACLs, as {ACL names: {conntrack zone: interface name}}."""
 
 
 def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
@@ -77,9 +76,9 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
 
 
 def _peer_sections(topology: Topology) -> tuple[object, ...]:
-    """Return the sections of a topology to which an ACL rule can refer.
+    """Return the groups, networks and nodes, which determine the addresses that ACL rules match.
 
-    The result is a tuple, because a tuple comparison skips elements that are the same object.
+    Comparing two results is fast, because Python skips tuple elements that are the same object.
     """
     return topology.groups, topology.networks, topology.nodes
 
@@ -87,9 +86,9 @@ def _peer_sections(topology: Topology) -> tuple[object, ...]:
 def find_revoked_connections(
     topology: Topology, ends: Mapping[int, str], connections: Iterable[Connection]
 ) -> Iterator[Connection]:
-    """Yield the connections that the current ACLs would deny as new connections.
+    """Yield the existing connections that the current ACLs no longer allow.
 
-    `ends` maps each conntrack zone to its interface.
+    `ends` maps each conntrack zone to the name of its interface.
     """
     # Evaluate the ACLs lazily, because most changes affect no open UDP connection.
     rulings_of, by_mac = cache(partial(Rulings, topology)), cache(partial(_has_mac_peers, topology))
@@ -112,9 +111,9 @@ def find_revoked_connections(
 
 
 def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
-    """Check whether a rule of these ACLs has a peer without an IP address.
+    """Check whether any rule of these ACLs refers to an interface that has no IP address.
 
-    Flows match such a peer by its MAC address, which conntrack entries do not contain.
+    Such a rule matches on a MAC address, so the rule cannot be evaluated against conntrack entries.
     """
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
         interfaces = map(topology.interface, peer_ends(topology, rule.peer))
@@ -219,9 +218,9 @@ def _has_joining_peers(topology: Topology) -> bool:
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return the version of each topology that a reconcile pass has verified.
+    """Return the version of each topology that a reconcile pass has applied and verified.
 
-    A version consists of the generation number and the NICs that have joined through libvirt.
+    A version is the topology's generation number, together with the VM NICs that libvirt has attached.
     """
     return {
         name: (outcome.generation, outcome.members)

@@ -18,9 +18,10 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 10.0
-"""The minimum fragment size is set again at this interval, in seconds.
+"""The daemon sets the minimum fragment size again at this interval, in seconds.
 
-The daemon sees no change if ovs-vswitchd restarts and its flows are restored, as with ovs-ctl.
+A restart of ovs-vswitchd resets the size. The daemon does not notice the restart if a tool such as ovs-ctl
+restores the flows.
 """
 
 
@@ -34,7 +35,7 @@ class SmallFragments(Worker, Watcher):
         self._was_needed = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker after a bridge has received all of its flows, or when conntrack is first used."""
+        """Wake the worker after a full update of a bridge's flows, or when conntrack is first used."""
         was_needed, self._was_needed = self._was_needed, self._is_needed(after)
         if self._was_needed and (pass_changes.flows or not was_needed):
             self.wake()

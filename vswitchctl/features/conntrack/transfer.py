@@ -23,9 +23,9 @@ from vswitchctl.reconcile.handle import LoopHandle
 TRANSFER_PATH = "/api/v1/connections/leaving"
 
 MAX_READINGS = 64
-"""The sender caches at most this many conntrack snapshots, one for each interface.
+"""The source host of a migration caches at most this many conntrack snapshots of interfaces.
 
-A cached snapshot lets the sender reply with only the changes. Without a snapshot, all entries are sent.
+If a snapshot is cached, the host sends only the entries that have changed. Otherwise, it sends all entries.
 """
 
 

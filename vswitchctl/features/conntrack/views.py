@@ -90,8 +90,9 @@ InterfaceConnection = tuple[str, ZoneUser, Connection]
 class ConnectionService:
     """Lists and flushes tracked connections for the API. The class is thread-safe.
 
-    `names` returns the current names for the numeric IDs that the switches use. `translates` checks whether
-    this host is the active gateway host of a network.
+    The constructor takes two callbacks:
+    - `names` returns a lookup from numeric IDs, such as conntrack zones, to names in the topology.
+    - `translates` checks whether this host is the active NAT gateway of a network.
     """
 
     def __init__(

@@ -1,12 +1,14 @@
-"""Limit the conntrack entries of each interface, so that no tenant can fill the shared connection table.
+"""Limit each interface's conntrack entries, so that no tenant can fill the shared table.
 
-All interfaces of a tenant together may use half of the table, and a single interface may use an eighth. A NAT
-router may use the whole share of its tenant.
+A tenant's quota is half of the table. One interface may use an eighth of the table, and a NAT router may use
+its tenant's whole quota.
 
-Half of a tenant's share is reserved for its interfaces in equal parts. The rest is distributed by current
-usage, so that a busy server among idle interfaces has enough entries. For example, the kernel often allows
-262,144 connections. A busy interface among 50 starts with a limit of 2,621, and reaches 32,768 after two
-updates. That limit allows 270 new TCP connections per second, each of which is tracked for two minutes.
+Half of the quota is divided equally among the tenant's interfaces. The rest is divided by current usage, so
+that a busy server among idle interfaces has enough entries.
+
+For example, the kernel often allows 262,144 connections. If a tenant has 50 interfaces, each starts with a
+limit of 2,621. A busy interface's limit rises to 32,768 after two updates. That is enough for 270 new TCP
+connections per second, if each connection is tracked for two minutes.
 
 No limits are set if there is only one tenant. If you enlarge the table, all limits grow in proportion.
 """
@@ -35,16 +37,16 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
-"""The size of the conntrack table is divided by these numbers to limit one tenant and one interface."""
+"""A tenant may use half of the conntrack table, and a single interface may use an eighth."""
 
 BASE_WEIGHT = 256
-"""Each interface counts as having this many extra connections when free conntrack entries are distributed.
+"""Free conntrack entries are divided among interfaces in proportion to their connection counts.
 
-An idle interface therefore also gets a part of the free entries.
+This constant is added to every count, so that idle interfaces also get some entries.
 """
 
 UPDATE_INTERVAL = 10.0
-"""The size of the conntrack table is polled at this interval in seconds, because a change causes no event."""
+"""The conntrack table's size is polled at this interval in seconds, as resizing sends no event."""
 
 SETTLE_SECONDS = 0.5
 """The connection limits are updated this many seconds after a change.
@@ -82,12 +84,13 @@ def calculate_zone_limits(
 ) -> dict[int, int]:
     """Return the connection limit of each conntrack zone.
 
-    `table` is the size of the conntrack table. `tenants` maps each zone to its tenant, and `used` to its
-    current number of connections. `routers` contains the zones of NAT routers. Such a zone serves many
-    endpoints, and may therefore use the whole share of its tenant.
+    - `table` is the size of the conntrack table.
+    - `tenants` maps each zone to its tenant.
+    - `used` maps each zone to its current number of connections.
+    - `routers` lists the zones of NAT routers, which serve many VMs and may use a tenant's whole quota.
 
-    A zone keeps room for its existing connections, up to the maximum for one zone. These connections count
-    against the tenant's share. A tenant therefore gains nothing by filling its interfaces one after another.
+    A limit covers at least the zone's existing connections, up to the per-zone maximum. Existing connections
+    count against the tenant's quota, so filling one interface after another does not bypass the quota.
     """
     zones: dict[str, list[int]] = {}
     for zone, tenant in sorted(tenants.items()):
@@ -125,7 +128,7 @@ class ZoneLimiter(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the reconcile pass has changed anything."""
-        # Force an update of the limits if the pass changed more than the flows of an edited ACL rule.
+        # Force an update of the conntrack limits after any switch change except an edit of ACL rules.
         if pass_changes.changes or pass_changes.flows:
             self._due = 0.0
         if after.changes:
@@ -173,9 +176,10 @@ class ZoneLimiter(Worker, Watcher):
     def _share(
         self, limits: ZoneLimits, given: set[int], tenants: Mapping[int, str], routers: Set[int]
     ) -> dict[int, ZoneCount]:
-        """Set and remove the zone limits of a datapath. Return each zone's usage and new limit.
+        """Update the conntrack zone limits of a datapath. Return each zone's usage and new limit.
 
-        `given` contains the zones that this worker has limited, and is updated in place.
+        `given` is the set of zones for which this worker has set a limit. The method updates that set in
+        place.
         """
         counts = limits.read()
         new_limits = calculate_zone_limits(

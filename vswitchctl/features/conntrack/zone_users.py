@@ -1,4 +1,4 @@
-"""Find the users of conntrack zones, which are interfaces with ACLs and routers with NAT."""
+"""Find the interface (for ACLs) or the router (for NAT) to which each conntrack zone belongs."""
 
 from __future__ import annotations
 
@@ -80,10 +80,10 @@ Translates = Callable[[str, str], bool]
 def translating_routers(
     names: HostNames, query: ConnectionQuery, translates: Translates
 ) -> dict[int, TranslatingRouter]:
-    """Return the NAT routers that serve the interfaces selected by a query, keyed by conntrack zone.
+    """Return the NAT routers of the interfaces that match a query, keyed by conntrack zone.
 
-    A standby host has copies of the active gateway host's connections, and these copies are omitted. Raise
-    NotFound if the query names an unknown topology.
+    A standby host omits the interfaces for which it holds only replicas of the active gateway's connections.
+    Raise NotFound if the query names an unknown topology.
     """
     routers = {}
     for stored in _selected_topologies(names, query):
@@ -123,7 +123,7 @@ def _matches_query(user: ZoneUser, query: ConnectionQuery) -> bool:
 
 
 def zone_users(names: HostNames, query: ConnectionQuery) -> dict[int, ZoneUser]:
-    """Return the interfaces with ACLs that a query selects, keyed by conntrack zone.
+    """Return the interfaces that have ACLs and match the query, keyed by conntrack zone.
 
     Raise NotFound if the query contains an unknown name.
     """

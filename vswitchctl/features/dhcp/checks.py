@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import AnyAddress, router_of
 
 
 def check_server_settings(subject: Subject) -> Iterator[Issue]:
-    """Check that each network with DHCP has subnets that contain the server address and the gateway."""
+    """Check that a DHCP network has subnets, and that its server and gateway addresses lie in them."""
     routed = router_of(subject.topology)
     for name, network in subject.topology.networks.items():
         if network.dhcp is None:
@@ -44,7 +44,7 @@ def check_server_settings(subject: Subject) -> Iterator[Issue]:
 
 
 def check_server_conflicts(subject: Subject) -> Iterator[Issue]:
-    """Check that no endpoint uses the address of its network's DHCP server, or is a second DHCP server."""
+    """Report endpoints that use the DHCP server's IP address or run a competing DHCP server."""
     is_routed_by_address: dict[tuple[str, AnyAddress], bool] = {
         (name, server.address): server.routed
         for name, network in subject.topology.networks.items()

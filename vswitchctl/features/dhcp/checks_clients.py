@@ -35,8 +35,7 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
                 path,
                 f"these settings have no effect, because network '{name}' has no DHCP service",
                 "add 'dhcp: true' to the network, or remove the settings",
-                # On an interface, ineffective DHCP settings are only a warning, because earlier releases
-                # accepted them.
+                # Unused DHCP settings on an interface only cause a warning, as older releases allowed them.
                 "warning" if path[0] == "nodes" else "error",
             )
         elif (
@@ -95,7 +94,7 @@ def check_next_hops(subject: Subject) -> Iterator[Issue]:
 
 
 def check_names_and_addresses(subject: Subject) -> Iterator[Issue]:
-    """Warn of endpoints that do not get their DNS name or all of their IPv6 addresses."""
+    """Warn if two nodes have the same DNS name, or an interface has too many addresses for DHCPv6."""
     holders: dict[tuple[str, str], str] = {}
     for placed in subject.interfaces:
         network = subject.network(placed.interface.network)

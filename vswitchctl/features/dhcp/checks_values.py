@@ -1,7 +1,8 @@
 """Check for DHCP settings that dnsmasq would not serve, or would serve wrongly.
 
-Earlier releases accepted these settings. They are errors in a file and in a change that introduces them,
-but only warnings in a stored topology, so that rollbacks and unrelated changes keep working.
+These settings are errors in a topology file or in a new change. Earlier releases accepted the settings, so
+stored topologies may contain them. A stored topology gets only warnings, so that rollbacks and unrelated
+changes keep working.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
 """The DHCP header fields `file` and `sname` hold this many characters (RFC 2131 section 2)."""
 
 _SHORT_NAME_LENGTH: Final = 8
-"""A DHCP reply must have room for a host name of this length.
+"""Validation fails if a DHCP reply has no room for a host name of this length.
 
-A longer name that does not fit causes only a warning, so that users can still add nodes.
+If only longer host names do not fit, validation gives a warning, so that users can still add nodes.
 """
 
 _FEWER_ROUTES_REMEDY: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
@@ -41,7 +42,7 @@ _PLAIN_SERVICE: Final = Dhcp()
 
 
 def unservable(subject: Subject) -> Iterator[Issue]:
-    """Yield the issues of the DHCP settings of all networks, port groups and interfaces."""
+    """Report DHCP settings of networks, port groups and interfaces that dnsmasq cannot serve."""
     topology = subject.topology
     replies: dict[str, NetworkReplies] = {}
     reported = set[tuple[str, str]]()
@@ -67,7 +68,7 @@ def unservable(subject: Subject) -> Iterator[Issue]:
                 MAX_LABEL_LENGTH if network.libvirt is not None else name_length,
             ),
         ):
-            # An interface inherits the settings of its network, and must not repeat the network's issues.
+            # Report a network's problem once, and not again for each interface that inherits the setting.
             if (name, issue.message) not in reported:
                 yield issue
             if isinstance(settings, Dhcp):
@@ -119,7 +120,7 @@ def _check_options(path: Path, settings: ClientDhcp) -> Iterator[Issue]:
 
 
 def _option_value(network: Network, settings: ClientDhcp, number: int) -> str:
-    """Return the value of a DHCP option from the client's settings, else from the network's, else ''."""
+    """Return a DHCP option's value, or '' if unset. The client's value overrides the network's."""
     return settings.options.get(str(number)) or (network.dhcp or settings).options.get(str(number), "")
 
 

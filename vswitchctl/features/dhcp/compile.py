@@ -1,8 +1,8 @@
-"""Compile the location, the devices and the dnsmasq files of each network's DHCP and DNS service.
+"""Compile the namespaces, ports and dnsmasq files of each network's DHCP and DNS service.
 
-Each bridge with endpoints of the network has its own dnsmasq instance in a network namespace. An instance
-knows the endpoints of all hosts, but its frames are not forwarded to other Open vSwitch bridges or to
-uplinks.
+A network gets one dnsmasq instance on every bridge to which its endpoints are attached. Each instance runs in
+its own network namespace, and has the records of the endpoints on all hosts. Frames from dnsmasq are not
+forwarded to other Open vSwitch bridges or to uplinks.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ from vswitchctl.topology.queries.dhcp import (
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
     """Yield the network, bridge and namespace of each DHCP server that this host must run.
 
-    A bridge needs a server for each network with `dhcp` that has an endpoint on the bridge. `here` is the
-    part of the topology on this host.
+    A network with DHCP needs one server on every bridge to which its endpoints are attached. `here` is the
+    topology reduced to this host's nodes and links.
     """
     places = set[tuple[str, str]]()
     has_dhcp = any(network.dhcp is not None for network in topology.networks.values())
@@ -64,7 +64,7 @@ def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]
 
 
 def switch_service(topology: Topology, network: str, tag: int, ofport: int, owner: Owner) -> SwitchService:
-    """Return the port and addresses of a network's DHCP and DNS service, for the flows of its bridge."""
+    """Return the port and addresses that a bridge needs to forward traffic to a network's dnsmasq."""
     addresses = service_addresses(topology, network)
     mac = mac_number(topology.service_mac(network))
     return SwitchService(
@@ -83,11 +83,11 @@ def _places(layout: Topology, local: Topology) -> tuple[ServicePlace, ...]:
 
 
 def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None:
-    """Add the namespace of each service, and its link to the bridge."""
+    """Add a namespace for each dnsmasq instance, and a veth pair that connects it to its bridge."""
     topology = builder.topology
     for network, bridge, namespace in places:
         owner = Owner(topology.name, f"networks/{network}")
-        link = Owner(topology.name, f"networks/{network}/{bridge}")  # Each veth pair needs its own owner.
+        link = Owner(topology.name, f"networks/{network}/{bridge}")  # This ID is unique for each veth pair.
         addresses = frozenset(map(str, service_addresses(topology, network)))
         mtu, mac = builder.mtus[network], topology.service_mac(network)
         inside = VethEnd(
@@ -107,7 +107,7 @@ def _add_memberships(memberships: Memberships, plan: ForwardingPlan) -> None:
 
 
 class _ServicePort(NamedTuple):
-    """A DHCP service that has an OpenFlow port number. `clients` are the ports that get its broadcasts."""
+    """The switch port of a DHCP server. `clients` lists the ports that receive its broadcasts."""
 
     bridge: str
     network: str

@@ -36,7 +36,7 @@ ROUTER_LIFETIME = 1800
 
 
 class ServicePlace(NamedTuple):
-    """The location of one dnsmasq instance. `namespace` names both its namespace and its bridge port."""
+    """The network, bridge and namespace of a dnsmasq instance. Its port is named like the namespace."""
 
     network: str
     bridge: str
@@ -90,7 +90,7 @@ class _DnsmasqFiles:
             network_name: domain_of(network_name, topology.networks[network_name])
             for network_name in together
         }
-        # A topology from an earlier release can have a subnet with which dnsmasq would not start.
+        # Skip IPv6 subnets larger than /64, which older releases accepted but which stop dnsmasq starting.
         addresses = [
             address
             for address in service_addresses(topology, name)
@@ -121,14 +121,12 @@ class _DnsmasqFiles:
                 f"# {Owner(topology.name, f'networks/{name}').text}",
                 *("no-resolv", "no-hosts", "no-poll", "domain-needed", "no-ping", "dhcp-authoritative"),
                 *("leasefile-ro", "dhcp-lease-max=65536", "quiet-dhcp", "quiet-dhcp6", "quiet-ra"),
-                # Ignore DHCP client identifiers. dnsmasq would otherwise find a lease by its client
-                # identifier, which any client can forge.
+                # Make dnsmasq ignore DHCP client identifiers in lease lookups, as clients can forge them.
                 "dhcp-ignore-clid",
-                # Ignore the host names that clients send. An endpoint without a DNS name could otherwise
-                # register any name.
+                # Ignore host names from DHCP clients, so that a client cannot register an arbitrary name.
                 "dhcp-ignore-names",
-                # Do not forward reverse lookups of private addresses. The host's resolvers would reveal the
-                # site's internal names.
+                # Do not forward reverse lookups of private addresses to the host's resolvers.
+                # Reverse lookups could reveal the site's internal host names to tenants.
                 "bogus-priv" if "host" in options.resolvers else "",
                 *(f"interface={DEVICE}", "except-interface=lo", "bind-dynamic"),
                 *([f"server=127.0.0.1#{RELAY_PORT}"] if options.resolvers else []),
@@ -174,7 +172,10 @@ def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> st
 
 
 def _hosts_lines(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
-    """Yield DNS entries in the format of hosts(5). Only the server's own network also gets short names."""
+    """Yield the DNS records of one network's endpoints in the format of hosts(5).
+
+    If `own` is true, this dnsmasq serves that network, and each record includes the unqualified host name.
+    """
     for reservation in known:
         if reservation.name:
             short = f" {reservation.name}" if own else ""

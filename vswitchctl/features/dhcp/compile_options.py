@@ -21,11 +21,11 @@ _NAMES: Final = {
 }
 
 OWN_OPTIONS: Final = "own"
-"""This dnsmasq tag marks the clients that have their own complete list of DHCP options."""
+"""This dnsmasq tag marks clients that get individual DHCP options instead of the subnet's options."""
 
 
 def client_tag(reservation: Reservation) -> str:
-    """Return the tag that selects the options of one endpoint."""
+    """Return the dnsmasq tag for one client's DHCP options, which is its MAC address without colons."""
     return reservation.mac.replace(":", "")
 
 
@@ -51,9 +51,9 @@ def client_lines(replies: NetworkReplies, reservations: Iterable[Reservation]) -
 def subnet_lines(
     replies: NetworkReplies, settings: ClientDhcp, tags: Mapping[AnyNetwork, str]
 ) -> Iterator[str]:
-    """Yield the dnsmasq option lines for the endpoints that have no individual options.
+    """Yield the dnsmasq lines that set the default DHCP options of each subnet.
 
-    `tags` is empty if the network has only one subnet.
+    `tags` maps each subnet to its dnsmasq tag, and is empty if the network has only one subnet.
     """
     for subnet in replies.routers:
         condition = f"tag:{tags[subnet]}," if subnet in tags else ""
@@ -64,7 +64,7 @@ def subnet_lines(
 def _lines(reply: Reply, condition: str) -> Iterator[str]:
     for number, value in reply.options.items():
         name = _NAMES.get(number, number)
-        # A line without a value stops dnsmasq from sending its own address as the router.
+        # An empty router option stops dnsmasq from advertising its own address as the default gateway.
         yield f"{condition}{name},{value.text}" if value.text else f"{condition}{name}"
 
 

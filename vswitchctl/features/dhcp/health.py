@@ -1,4 +1,4 @@
-"""Observe the DHCP and DNS service of each network on this host."""
+"""Check the health of each network's DHCP and DNS service on this host."""
 
 from __future__ import annotations
 

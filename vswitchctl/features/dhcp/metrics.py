@@ -11,7 +11,7 @@ from vswitchctl.reconcile.passes import Pass
 
 
 def _service_rows(_last: Pass, views: Iterable[HealthView]) -> list[Row]:
-    """Return for each network with a DHCP service on this host whether that service replies."""
+    """Return one metric sample for each network's local DHCP service: 1 if it replies, otherwise 0."""
     return [
         ((view.topology, view.name), float(view.health is Health.OK))
         for view in views

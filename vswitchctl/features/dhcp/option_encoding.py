@@ -24,7 +24,7 @@ MAX_OPTION_BYTES: Final = 255
 """A DHCP option holds at most this many bytes, because dnsmasq does not split long options (RFC 3396)."""
 
 MAX_VALUE_CHARACTERS: Final = 960
-"""dnsmasq reads lines of at most 1,024 characters. A line also contains tags and the option's name."""
+"""The longest option value that fits in a 1,024-character dnsmasq line beside its tags and name."""
 
 _PROTOCOL_OPTIONS: Final = frozenset((*range(50, 58), 61, 80, CLIENT_FQDN, 82, 118))
 _SINGLE_ADDRESSES: Final = frozenset((NETMASK, 16, BROADCAST, 32))
@@ -80,7 +80,7 @@ def encode_option(number: int, value: str) -> Encoded:
         encoded = Encoded(value, value.count(":") + 1)
     elif number in (ROUTES, MICROSOFT_ROUTES):
         encoded = _encode_routes(items)
-    elif number == SIP_SERVERS:  # RFC 3361 puts one byte for the type before the servers.
+    elif number == SIP_SERVERS:  # Option 120 has a type byte before its list of SIP servers (RFC 3361).
         servers = _encode_addresses(number, items) if _is_numeric(value) else _encode_domains(items)
         encoded = Encoded(servers.text, servers.size + 1)
     else:
@@ -149,7 +149,7 @@ def _encode_number(value: str, size: int) -> Encoded:
         return Encoded(value, size)
     if not value.isdecimal() or int(value) >= 256**size:
         raise UnservableOption(f"needs a number from 0 to {256**size - 1}", "correct the value")
-    # dnsmasq recognizes hexadecimal bytes by a colon, so a single byte needs the suffix 'b' instead.
+    # dnsmasq reads a value as hex only if it has a colon, so write one byte in decimal with the suffix 'b'.
     return Encoded(f"{int(value)}b" if size == 1 else int(value).to_bytes(size, "big").hex(":"), size)
 
 

@@ -22,18 +22,19 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 _DEFAULT: Final = IPv4Network("0.0.0.0/0")
 
 _OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM = 264, 126, 62
-"""The free bytes in the three fields that can hold options, in a reply of 576 bytes (RFC 2131 section 2).
+"""The free bytes in the `options`, `file` and `sname` fields of a 576-byte DHCP reply.
 
-The options that every reply has are already subtracted. See free_space in dnsmasq 2.90, src/rfc2131.c.
+All three fields can hold options (RFC 2131 section 2). The figures exclude the space for options that dnsmasq
+always sends. See free_space in dnsmasq 2.90, src/rfc2131.c.
 """
 
 _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME, option.REBINDING_TIME)
 
 
 class Reply(NamedTuple):
-    """The DHCP options for a client, keyed by option number and sorted by ascending size.
+    """The DHCP options for a client, keyed by option number and sorted from smallest to largest.
 
-    dnsmasq fills a reply from the end of its options file, so this order places the largest option first.
+    dnsmasq processes its options file in reverse order, so it packs the largest option into the reply first.
     """
 
     options: Mapping[int, Encoded]
@@ -54,7 +55,7 @@ class NetworkReplies:
 
     @cached_property
     def fullest_subnet(self) -> AnyNetwork | None:
-        """Return the IPv4 subnet whose clients receive the most bytes of routes."""
+        """Return the IPv4 subnet for which the static routes take the most space in a DHCP reply."""
         return min(
             self.routers, key=lambda subnet: (not self.routers[subnet], subnet.prefixlen), default=None
         )
@@ -62,7 +63,11 @@ class NetworkReplies:
     def reply(
         self, subnet: AnyNetwork, client: ClientDhcp | None = None, reached: frozenset[str] = frozenset()
     ) -> Reply:
-        """Return the reply for a client in a subnet. The client needs no routes to the networks `reached`."""
+        """Return the DHCP options for a client in a subnet.
+
+        `reached` lists networks that need no route, because the client reaches them through another
+        interface.
+        """
         options = {
             option.ROUTER: Encoded(str(self.routers[subnet] or ""), 4),
             option.MTU: Encoded(str(self._mtu), 2),
@@ -82,10 +87,11 @@ class NetworkReplies:
         return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
 
     def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
-        """Return the router's networks that a node reaches through its other interfaces.
+        """Return the routed networks that a multi-homed node reaches without using the interface `end`.
 
-        A route to such a network would attract replies with the source address of another interface, and
-        port security would drop these replies. The result is empty for an interface with a default route.
+        DHCP must not give `end` routes to these networks. Otherwise, the node would send replies through
+        `end` with another interface's source address, and port security would drop them. The result is empty
+        if `end` has a default route.
         """
         if self._router is None or has_default_route(self._network, client):
             return frozenset()
@@ -137,7 +143,7 @@ class NetworkReplies:
     def _routes(
         self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
     ) -> tuple[Encoded, bool]:
-        """Return as many routes as one option holds, and whether any route is left out."""
+        """Encode as many static routes as fit in one DHCP option, and report whether any did not fit."""
         text, size = "", 0
         for destination, via in self._all_routes(subnet, routers, wants_default, reached):
             longer = f"{text},{destination},{via}".lstrip(",")
@@ -175,7 +181,7 @@ class NetworkReplies:
 
 
 def declared_options(settings: ClientDhcp) -> Iterator[tuple[tuple[str, ...], int, str]]:
-    """Yield the path below `dhcp`, the number and the value of each option that the settings declare."""
+    """Yield (YAML key path, option number, value) for each DHCP option in the settings."""
     if isinstance(settings, Dhcp) and settings.ntp:
         yield ("ntp",), option.NTP, ",".join(settings.ntp)
     if settings.boot_file:

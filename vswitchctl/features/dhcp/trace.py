@@ -21,16 +21,16 @@ from vswitchctl.topology.queries.dhcp import (
 DNS_PORT: Final = "53"
 
 DHCP_CLIENT_PORTS: Final = {67: 68, 547: 546}
-"""The port of the client for each port of a DHCP server (RFC 2131 section 4.1, RFC 8415 section 7.2)."""
+"""Maps each DHCP server UDP port to the client port (RFC 2131 section 4.1, RFC 8415 section 7.2)."""
 
 ALL_DHCP_SERVERS: Final = {67: "255.255.255.255", 547: "ff02::1:2"}
 """The address to which a client sends its first request (RFC 2131 section 4.1, RFC 8415 section 7.1)."""
 
 
 def as_dhcp_request(request: TraceRequest, headers: Headers, mac: str) -> tuple[TraceRequest, Headers]:
-    """Complete a packet for the port of a DHCP server with the values that a DHCP client would use.
+    """Fill in a DHCP client's default addresses and source port for a packet that is to be traced.
 
-    `mac` is the MAC address of the client. Any other packet is returned unchanged.
+    `mac` is the client's MAC address. A packet is returned unchanged unless it goes to UDP port 67 or 547.
     """
     port = int(headers.get("udp_dst") or request.port or 0)
     if port not in DHCP_CLIENT_PORTS or not (request.protocol == "udp" or "udp_dst" in headers):
@@ -57,7 +57,7 @@ def is_served(fields: Headers) -> bool:
 
 
 def reply_addresses(topology: Topology, network: str, request: Headers) -> Headers:
-    """Return the MAC and IP addresses with which the service replies to a request."""
+    """Return the source and destination addresses (MAC and IP) of dnsmasq's reply to a request."""
     prefix, version = ("ipv6", 6) if "ipv6_dst" in request else ("nw", 4)
     server_addresses = [
         text for text in addresses_of_service(topology, network) if ip_address(text).version == version

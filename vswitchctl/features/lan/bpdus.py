@@ -74,7 +74,7 @@ def find_bpdu_ports(names: HostNames, read: Callable[[str], Iterable[CountedFlow
 
 
 def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
-    """Yield a `doctor` result for each port that receives BPDUs.
+    """Yield a diagnostic result for `vswitchctl doctor` for each port that receives BPDUs.
 
     BPDUs on an uplink cause no warning, because most physical switches send BPDUs.
     """
@@ -87,7 +87,7 @@ def findings(found: Iterable[BpduPort]) -> Iterator[FindingView]:
 
 
 def report_bpdus(ports: Sequence[BpduPort]) -> Detection:
-    """Return an event and a `doctor` result for each port that receives BPDUs."""
+    """Return a log event and a diagnostic result for each port that receives BPDUs."""
     return Detection(
         events={("bpdu", port.topology, port.entity, port.bridge): _bpdu_event(port) for port in ports},
         findings=lambda _: findings(ports),

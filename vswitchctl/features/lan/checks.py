@@ -33,9 +33,10 @@ def check_lan_names(subject: Subject) -> Iterator[Issue]:
 
 
 def check_lan_links(subject: Subject) -> Iterator[Issue]:
-    """Report each link to a LAN that could not be converted into an uplink.
+    """Report the invalid links to physical LANs in a topology.
 
-    The valid links between a LAN and a bridge have been replaced by uplinks before this check runs.
+    Before this check runs, every valid link between a bridge and a LAN has been replaced with an uplink. Any
+    remaining link to a LAN is therefore an error.
     """
     for wired in subject.wired:
         for end, node, partner_name in wired.nodes:
@@ -124,8 +125,8 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
 def check_implied_lans(subject: Subject) -> Iterator[Issue]:
     """Warn if uplinks are assumed to share a LAN only because their VLAN tags are equal.
 
-    The warning applies to hosts that are also connected by tunnels. If the assumption is wrong, the hosts
-    lose frames that a tunnel would have delivered.
+    The warning applies only if tunnels also connect the hosts. Traffic then uses the assumed LAN instead of
+    the tunnels, and is lost if the uplinks are really on different LANs.
     """
     wires, nodes = subject.wires, subject.topology.nodes
     connected_switches = components((a, b) for a, b, _ in wires.trunks)

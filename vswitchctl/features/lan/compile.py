@@ -1,4 +1,4 @@
-"""Compile the uplinks to physical LANs, with their gateways and their replies to VLAN probes."""
+"""Compile the settings of uplinks to physical LANs: gateways, heartbeats and VLAN probe replies."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ from vswitchctl.topology.graph.paths import pair, wires
 def _vlan_responders(
     plan: ForwardingPlan, uplinks: Mapping[str, Uplink], local: Topology
 ) -> dict[str, VlanResponder]:
-    """Return the VLANs that each uplink of this host shares with other uplinks."""
+    """Return the VLANs in which each local uplink must reply to connectivity probes.
+
+    A VLAN is included if a second uplink carries its network on the same physical LAN.
+    """
     responders = {}
     for name in uplinks.keys() & local.nodes.keys():
         vids = tuple(
@@ -43,7 +46,7 @@ def _vlan_responders(
 
 @step(LAYOUT, host_wiring)
 def _lan_uplinks(topology: Topology, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
-    """Return the ports of this host's uplinks that connect to a LAN that several hosts share."""
+    """Return this host's uplink ports on the physical LANs that are shared between hosts."""
     uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
     if not uplinks:
         return {}

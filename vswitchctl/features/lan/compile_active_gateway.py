@@ -17,7 +17,7 @@ from vswitchctl.model.state.resources import AnsweredGateway, PortKey
 from vswitchctl.model.switch import LanGateway, SwitchNat
 
 ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
-"""Maps the bridge and port number of an uplink to the IDs of the heartbeats that the uplink receives."""
+"""The senders of the heartbeats that each uplink receives, as {(bridge, port number): sender IDs}."""
 
 
 @step(host_wiring, port_numbers, HEARTBEATS, compare=True)

@@ -24,17 +24,17 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 def heartbeat_end(uplink: str) -> str:
-    """Return the pseudo endpoint name that identifies the heartbeat port of an uplink.
+    """Return the internal name of an uplink's heartbeat port, such as 'uplink1::heartbeat'.
 
-    The name cannot clash with a real endpoint, because no endpoint name contains two colons.
+    The double colon prevents a clash with the name of a real endpoint.
     """
     return f"{uplink}::heartbeat"
 
 
 def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
-    """Yield (uplink, bridge) for each uplink of this host that sends heartbeats.
+    """Yield (uplink, bridge) for each local uplink that sends heartbeats for gateway failover.
 
-    `here` is the part of the topology that runs on this host.
+    `here` is the topology reduced to this host's nodes and links.
     """
     if any(isinstance(node, Uplink) for node in here.nodes.values()) and topology.routers:
         links = wires(topology)
@@ -45,10 +45,10 @@ def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple
 
 @dataclass(frozen=True, slots=True)
 class _GatewayLocation:
-    """The location of a network's gateway: a bridge and an uplink of that bridge.
+    """The bridge and uplink through which a network's gateway connects to a physical LAN.
 
-    `before` contains the heartbeat IDs of the uplinks that precede this uplink in the failover order.
-    `before` is None if the gateway can never become active on this uplink.
+    `before` holds the heartbeat IDs of the uplinks with a higher failover priority. The value is None if this
+    uplink does not take part in failover.
     """
 
     bridge: str
@@ -58,7 +58,7 @@ class _GatewayLocation:
 
 
 class LanPlan:
-    """The plan of the LAN gateways and heartbeat ports for the uplinks of the given bridges."""
+    """Determines which uplinks of the given bridges need a gateway or a port for failover heartbeats."""
 
     def __init__(
         self,
@@ -92,7 +92,10 @@ class LanPlan:
         }
 
     def amend_memberships(self, memberships: Memberships) -> None:
-        """Mark the ports that lead to a LAN with a gateway, and add the heartbeat ports to their networks."""
+        """Add the settings for gateway failover to the VLAN memberships of the ports.
+
+        Flag each uplink VLAN that has a gateway, and add each heartbeat port to the VLAN for its heartbeats.
+        """
         gateway_tags = defaultdict[tuple[str, str], set[int]](set)
         for place in self._places:
             for end in (place.uplink, HOST_END.format(place.uplink)):
@@ -128,7 +131,7 @@ class LanPlan:
         )
 
     def watches(self, bridge: str, ofports: PortNumbers) -> Iterator[LanWatch]:
-        """Yield a `LanWatch` for each heartbeat port of a bridge."""
+        """Yield the port numbers, VLAN tag and MAC address for the heartbeats of each uplink of a bridge."""
         for uplink, (uplink_bridge, network) in self.watched.items():
             numbers = ofports.get((bridge, heartbeat_end(uplink))), ofports.get((bridge, uplink))
             if uplink_bridge == bridge and None not in numbers:

@@ -27,11 +27,11 @@ lib/cfm.c).
 
 
 class LanGateways(NamedTuple):
-    """The failover orders of the gateways on physical LANs, and the uplinks that send heartbeats.
+    """The failover settings of the gateways on physical LANs.
 
-    `orders` maps each network to at most MAX_GATEWAY_HOSTS uplinks, with the preferred uplink first. The
-    gateway never becomes active on any other uplink. `watched` maps each uplink to the network in which the
-    uplink sends and receives heartbeats.
+    - `orders` lists the uplinks that can serve each network's gateway, with the preferred uplink first. Each
+      list has at most MAX_GATEWAY_HOSTS entries.
+    - `watched` maps each uplink to the network that carries its heartbeats.
     """
 
     orders: Mapping[str, tuple[str, ...]]
@@ -39,7 +39,7 @@ class LanGateways(NamedTuple):
 
 
 def lan_gateways(topology: Topology, links: LinkIndex) -> LanGateways:
-    """Compute the failover order of each gateway on a LAN, and choose the heartbeat networks."""
+    """Compute each gateway's failover order, and choose the networks that carry the heartbeats."""
     routed = {
         network: uplinks
         for network, uplinks in links.lans.items()
@@ -83,8 +83,8 @@ def _stable_hash(*words: str) -> int:
 def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """Choose the network in which each uplink sends and receives heartbeats.
 
-    On each physical LAN, the network that the most uplinks carry is chosen first. The choice is repeated for
-    the uplinks that do not carry that network.
+    On each physical LAN, pick the network with the most uplinks, and assign it to those uplinks. Repeat with
+    the remaining uplinks until every uplink has a network.
     """
     places = placement(topology)
     import networkx as nx

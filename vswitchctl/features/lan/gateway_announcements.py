@@ -1,12 +1,12 @@
 """Announce this host's active gateways on a physical LAN.
 
-The announcements are gratuitous ARP packets and unsolicited neighbour advertisements. Devices on the LAN
-cache the MAC address of the host that replied to them. The active host therefore announces a gateway when it
-takes over. The active host also announces the gateway when another host appears or disappears, because some
-devices may still send to that host.
+Devices on the LAN cache the gateway's MAC address, which differs on each host. To update these caches, a host
+sends gratuitous ARP packets and unsolicited neighbour advertisements when it becomes active. The active host
+repeats the announcements when a failover peer appears or disappears, because some devices may have cached the
+peer's MAC address.
 
-Other hosts send their NAT traffic to MAC addresses that never appear as a source address. Physical switches
-flood frames for unknown MAC addresses, so the active host regularly announces these addresses with RARP.
+NAT traffic between hosts is sent to MAC addresses that never appear as a source. Physical switches would
+flood this traffic, so the active host regularly announces those addresses with RARP.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from vswitchctl.reconcile.announcer import (
 from vswitchctl.reconcile.passes import Pass
 
 REPEAT_INTERVALS: Final = (1.0, ANNOUNCE_INTERVAL)
-"""A gateway is announced at once, and again 1 second and 3 seconds after the change."""
+"""A gateway is announced immediately after a failover change, and again after 1 and 3 seconds."""
 
 REFRESH_INTERVAL: Final = 60.0
 """The seconds between two announcements of the MAC addresses that NAT uses.

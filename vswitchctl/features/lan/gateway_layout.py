@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Candidate(NamedTuple):
-    """An uplink whose host can become the active gateway host. `mark` identifies its heartbeats."""
+    """A host and uplink that can take over a gateway. `mark` is the sender ID in their heartbeats."""
 
     host: str
     uplink: str
@@ -22,11 +22,12 @@ class Candidate(NamedTuple):
 
 
 class Gateway(NamedTuple):
-    """The gateway of a network on this host.
+    """A network's gateway on this host, with its failover peers.
 
-    `bridges` are the local bridges that route the network's packets. `own` is set if this host can become the
-    active gateway host on a LAN. In that case, `peers` are the other candidates, and their heartbeats arrive
-    in the network `heartbeat_network`.
+    - `bridges` lists the local bridges that route the network's packets.
+    - `own` describes the local uplink, or is None if this host does not take part in failover.
+    - `peers` lists the other hosts and uplinks that can take over the gateway.
+    - `heartbeat_network` names the network that carries the heartbeats.
     """
 
     network: str

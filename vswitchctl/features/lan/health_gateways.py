@@ -1,4 +1,4 @@
-"""Observe the gateways of routers, and their redundancy on a physical LAN of several hosts."""
+"""Check the health of router gateways, including their failover between hosts on a physical LAN."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
 from vswitchctl.time_scale import scaled
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
-"""The seconds to wait for the heartbeats of a gateway peer that is newly missing.
+"""The seconds to wait for a failover peer's heartbeats before reporting the peer as lost.
 
 Open vSwitch needs up to 700 ms to report the first heartbeats after a topology is applied.
 """
 
 ReceivedHeartbeats = Mapping[int, Collection[int]]
-"""Maps the heartbeat ID of each local uplink to the heartbeat IDs that the uplink receives."""
+"""The heartbeats that this host receives, as {ID of the local uplink: IDs of the sending uplinks}."""
 
 
 class GatewayObserver:
@@ -44,7 +44,7 @@ class GatewayObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
-        # A newly applied topology may have repaired a missing peer, so wait for all peers again.
+        # A topology change may have repaired a lost failover peer, so wait again for its heartbeats.
         if generations != self._generations:
             self._generations, self._missing = generations, frozenset()
         gateways = list(self._gateways(snapshot))
@@ -79,9 +79,10 @@ class GatewayObserver:
                     yield stored.topology, gateway
 
     def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
-        """Wait for a reconcile pass in which no peer is newly missing, and return that pass.
+        """Wait for heartbeats from the failover peers, and return the latest reconcile result.
 
-        After HEARTBEAT_TIMEOUT, return the latest pass.
+        Do not wait for peers that were already missing in the previous check. Give up after
+        HEARTBEAT_TIMEOUT.
         """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
@@ -133,9 +134,10 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
 ) -> HealthView:
-    """Return the health of a gateway whose bridges all have an OpenFlow session.
+    """Return the health of a gateway, which is degraded if a failover peer is lost.
 
-    `stopped` contains the heartbeat IDs of the peers whose daemon is not running.
+    `stopped` contains the heartbeat IDs of the peers whose daemon is not running. The caller must first check
+    that the gateway's bridges have OpenFlow sessions.
     """
     view, own = _view(topology, gateway), gateway.own
     if own is None or not gateway.peers:

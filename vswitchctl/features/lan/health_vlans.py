@@ -1,4 +1,4 @@
-"""Observe whether a physical LAN carries each network between this host and the other hosts."""
+"""Test whether the physical switches forward each VLAN between this host and the other hosts."""
 
 from __future__ import annotations
 
@@ -25,17 +25,16 @@ MAX_PEERS: Final = 4
 """A host probes at most this many peers in each VLAN, so the cost does not grow with the cluster."""
 
 MAX_PATHS: Final = 160
-"""The target maximum of (VLAN, peer) pairs that a host probes.
+"""A soft limit on the number of (VLAN, peer host) pairs that one host probes.
 
-A host with many VLANs probes fewer peers in each VLAN, so that it can repeat all probes before the timeout.
+A host with many VLANs probes fewer peers in each VLAN, so that it has time to retry every probe.
 """
 
 FIRST_TIMEOUT: Final = scaled(0.2)
 SECOND_TIMEOUT: Final = scaled(0.8)
-"""The timeout of the second round of VLAN probes, in seconds.
+"""The timeout for retrying the VLAN probes that got no reply, in seconds.
 
-The observer first asks the other hosts whether their switches are ready to reply. Then the observer repeats
-the probes that got no reply.
+Before the retry, this host asks the probed hosts whether their switches are ready to reply.
 """
 
 

@@ -42,10 +42,9 @@ class UplinkNetwork(NamedTuple):
 
 
 class LanLoop(NamedTuple):
-    """A loop in a physical LAN.
+    """A loop in a physical LAN, which returns this host's own frames.
 
-    `place` is the uplink and network through which this host's own frames return. `source` is the 'file:line'
-    that declares the uplink.
+    `place` identifies the affected uplink and network. `source` is the 'file:line' that declares the uplink.
     """
 
     place: UplinkNetwork
@@ -124,7 +123,7 @@ def find_mac_faults(
 
 
 def findings(found: Iterable[LanLoop]) -> Iterator[FindingView]:
-    """Yield a `doctor` error for each loop in a physical LAN."""
+    """Yield an error for `vswitchctl doctor` for each loop in a physical LAN."""
     for loop in found:
         yield FindingView(
             area="switch", check="loops", level="error", found=loop.text, remedy=REMEDY,
@@ -133,9 +132,9 @@ def findings(found: Iterable[LanLoop]) -> Iterator[FindingView]:
 
 
 def report_mac_faults(faults: MacFaults, probe: Callable[[frozenset[UplinkNetwork]], None]) -> Detection:
-    """Return the events and `doctor` results for loops and duplicate MAC addresses.
+    """Return the log events and diagnostic results for loops and duplicate MAC addresses.
 
-    `probe` is a function that sends a loop probe through each suspected uplink.
+    `probe` is a function that sends a test frame through each uplink that may have a loop.
     """
     return Detection(
         events=duplicate_events(faults.duplicates),

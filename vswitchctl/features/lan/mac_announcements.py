@@ -1,9 +1,8 @@
-"""Announce MAC addresses with RARP when their frames enter a physical LAN through a new uplink.
+"""Announce VMs' MAC addresses with RARP when their traffic moves to a different uplink.
 
-A physical switch sends frames to the uplink on which it last saw the destination MAC address. The correct
-uplink changes when another host starts to relay the traffic, or when a failed uplink recovers. The previous
-host then no longer accepts frames for the address. Without an announcement, an idle VM would receive nothing
-until the entry in the physical switch expires.
+Traffic moves when another host starts to relay it, or when a failed uplink recovers. The physical switch
+still forwards the VM's inbound frames to the old uplink, where they are dropped. Without an announcement, an
+idle VM would receive nothing until its entry in the switch's MAC table expires.
 """
 
 from __future__ import annotations
@@ -30,11 +29,11 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.graph.paths import LinkIndex, entries, wires
 
 NO_WIRES = LinkIndex({}, (), (), {}, {}, frozenset())
-"""An empty set of links, which avoids computing paths if a topology's uplinks cannot share a LAN."""
+"""This empty link index skips the path computation for topologies without a shared physical LAN."""
 
 
 class LanEntry(NamedTuple):
-    """The uplink through which a switch sends the frames of a network into a physical LAN."""
+    """The uplink that one virtual switch uses to send one network's frames to a physical LAN."""
 
     network: str
     switch: str
@@ -42,7 +41,7 @@ class LanEntry(NamedTuple):
 
 
 class LanEntries:
-    """The uplinks through which the switches of a topology send their frames into physical LANs."""
+    """Records which uplink each virtual switch of a topology uses to reach a physical LAN."""
 
     def __init__(self, stored: Stored) -> None:
         topology = self._topology = stored.topology
@@ -58,7 +57,10 @@ class LanEntries:
                 yield from (LanEntry(network, switch, uplink) for uplink in uplinks)
 
     def is_of(self, stored: Stored) -> bool:
-        """Check that the nodes, links, networks and link failures in `stored` are still the same."""
+        """Check whether the computed uplinks are still valid for the given version of the topology.
+
+        They are valid if the nodes, links, networks and link failures are unchanged.
+        """
         before, now = (
             (version.topology.nodes, version.topology.links, version.topology.networks)
             for version in (self.stored, stored)
@@ -66,12 +68,12 @@ class LanEntries:
         return same(before, now) and self.stored.failed == stored.failed
 
     def moved(self, former: LanEntries) -> list[LanEntry]:
-        """Return the entries of the switches whose uplink to the LAN has changed since `former`."""
+        """Return (network, switch, new uplink) for each switch whose uplink has changed since `former`."""
         former_switches = {entry[:2] for entry in former.found}
         return sorted(entry for entry in self.found - former.found if entry[:2] in former_switches)
 
     def macs(self, entry: LanEntry) -> Iterator[int]:
-        """Yield the MAC addresses of the endpoints on the entry's switch and in the entry's network."""
+        """Yield the MAC addresses of the endpoints that are in one network on one virtual switch."""
         for end, switch in self._links.attached[entry.network].items():
             if switch == entry.switch and self._topology.interface(end) is not None:
                 yield mac_number(self._topology.endpoint_mac(end))
@@ -89,7 +91,7 @@ TopologyEntry = tuple[str, LanEntry]
 
 
 class MovedLanEntries(AnnouncementSource[TopologyEntry]):
-    """Finds the switches whose frames now enter a physical LAN through another uplink."""
+    """Finds the virtual switches that have changed uplinks, to announce their VMs' MAC addresses."""
 
     name = "announcements to physical LANs"
 

@@ -1,8 +1,8 @@
 """Ask other hosts whether their switches are ready to reply to VLAN probes.
 
-A host has the reply flows only if its release supports VLAN probes and the host has applied the topology. The
-intent database does not show this support, because releases with and without VLAN probes share a version
-number.
+A host can reply only if its vswitchctl release supports VLAN probes and it has applied the topology. The
+host's version number in the database is not enough, because releases with and without VLAN probes have the
+same number.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ class PeerState:
     parts: Mapping[str, PartView] = field(default_factory=dict)
 
     def has_applied(self, stored: Stored) -> bool:
-        """Check that the host has installed the topology's flows.
+        """Check that the peer host has installed the topology's flows.
 
-        A host on which the topology is pending has the flows, and is only waiting for a device.
+        The status 'pending' also counts, because it means that the flows exist and only a device is missing.
         """
         part = self.parts.get(stored.topology.name)
         return part is not None and (part.generation >= stored.generation or part.status is Status.PENDING)
@@ -55,7 +55,7 @@ class PeerReadiness:
         self._peers = peers
 
     def ask(self, hosts: Collection[str]) -> dict[str, PeerState]:
-        """Return the state of each host. The state of a host that does not reply in time is empty."""
+        """Return each host's readiness for VLAN probes. A host that times out counts as not ready."""
         if self._peers is None:
             return {host: PeerState() for host in hosts}
         health, parts = self._peers.ask_all(_HEALTH, hosts), self._peers.ask_all(_PARTS, hosts)
@@ -64,12 +64,12 @@ class PeerReadiness:
 
 
 def peer_state(health: Future[Reply], parts: Future[Reply]) -> PeerState:
-    """Build a host's state from its API replies. Return an empty state if a reply has not arrived."""
+    """Derive a host's readiness for VLAN probes from its API replies. No reply means not ready."""
     try:
         health.result(0).content.close()
         views = map(PartView.model_validate_json, parts.result(0).lines())
         return PeerState(parts={view.topology: view for view in views})
-    except NotFound:  # Only the releases with VLAN probes have the route /health.
+    except NotFound:  # A release without the /health API route does not support VLAN probes.
         return PeerState(is_older=True)
     except (VswitchctlError, TimeoutError):
         return PeerState()

@@ -39,9 +39,10 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
 
 
 def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: ReadHosts) -> None:
-    """Raise Conflict if a host that is too old to share a LAN would get both a shared LAN and tunnels.
+    """Refuse a change that connects an outdated host through both a shared LAN and tunnels.
 
-    Such a host would send broadcasts over both paths and create a loop. `known` is the stored topology.
+    An old vswitchctl release would send broadcasts over both paths and create a loop. `known` is the topology
+    before the change. Raises Conflict.
     """
     sharing = _hosts_with_lan_and_tunnels(topology)
     if not sharing or (known is not None and sharing <= _hosts_with_lan_and_tunnels(known.topology)):

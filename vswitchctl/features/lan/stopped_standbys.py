@@ -1,8 +1,8 @@
 """Find the standby gateway hosts that cannot take over because their daemon is stopped.
 
-Open vSwitch keeps sending a host's heartbeats while the daemon is stopped. The later hosts in the failover
-order would therefore wait forever for that host to take over. To prevent this, each later host contacts the
-daemon that should take over. If the daemon does not reply, the heartbeats of its host are ignored.
+Open vSwitch keeps sending a host's heartbeats while the daemon is stopped. Standby hosts with a lower
+priority would therefore wait forever for that host to take over. To prevent this, they contact its daemon,
+and ignore its heartbeats if the daemon does not reply.
 """
 
 from __future__ import annotations

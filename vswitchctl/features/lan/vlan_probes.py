@@ -29,7 +29,7 @@ MIN_ATTEMPTS: Final = 3
 
 
 class VlanPath(NamedTuple):
-    """A network between an uplink of this host and an uplink of another host on the same physical LAN."""
+    """A path to probe: one VLAN between a local uplink and another host's uplink on the same LAN."""
 
     network: str
     uplink: UplinkPlace
@@ -41,7 +41,7 @@ class VlanPath(NamedTuple):
 
     @property
     def key(self) -> PathKey:
-        """Return a key for the VLAN path that changes whenever the path needs different flows."""
+        """Return a key that identifies this path by its network, uplink ports and VLAN IDs."""
         peer_vid = self.peer.node.trunk.get(self.network)
         return (
             self.uplink.topology,

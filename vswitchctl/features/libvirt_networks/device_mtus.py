@@ -1,4 +1,4 @@
-"""Give the bridges of our libvirt networks, and the plugged TAP devices, the MTU of their network.
+"""Set the MTU of libvirt's bridges and of VMs' TAP devices to the MTU of their virtual network.
 
 libvirt sets the MTU of a bridge only when its network starts (networkStartNetworkVirtual). A TAP device gets
 the MTU of the bridge whenever libvirt attaches the device, unless the NIC's XML sets an MTU
@@ -24,7 +24,7 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLE_INTERVAL = 0.05
-"""The seconds between a reconcile pass and the MTU check, so that the check does not delay a new NIC."""
+"""MTUs are checked this many seconds after a reconcile pass, to avoid slowing a new NIC's setup."""
 
 
 class DeviceMtus(Worker, Watcher):
@@ -39,7 +39,7 @@ class DeviceMtus(Worker, Watcher):
         self._read_intent = read_intent
         self._loop = loop
         self._adjustable_nics = Latest(_adjustable_nics)
-        # The keys of the original MTUs are pairs of a domain UUID and a TAP device name.
+        # This dictionary maps (domain UUID, TAP device name) to the device's original MTU.
         self._original_mtus: dict[tuple[str, str], int] = {}
         self._failures: dict[str, str] = {}
         super().__init__("update the MTUs of VM devices", self._correct_mtus, SETTLE_INTERVAL)

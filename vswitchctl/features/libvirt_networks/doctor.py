@@ -1,4 +1,4 @@
-"""Report missing libvirt networks, refused NICs, and obsolete networks that VMs still use."""
+"""Report missing libvirt networks, NICs that could not join, and obsolete networks still in use."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Observe whether the networks that VMs join through libvirt have free IP addresses.
+"""Check whether the networks that VMs join through libvirt have free IP addresses.
 
-The other networks need no observer. Their addresses are assigned when the topology is applied, and a topology
-with too few addresses is refused.
+A network whose endpoints are all listed in the topology file needs no check. Its addresses are assigned when
+the file is applied, and the file is rejected if there are too few addresses.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _ANY_MAC: Final = "52:54:00:00:00:00"
 
 
 class RangeObserver:
-    """Derives the health of the address ranges from the topologies alone."""
+    """Reports IP address ranges that are full, using only the stored topologies."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, _: list(judge_ranges(stored)))
@@ -62,7 +62,7 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
             HealthView, kind="address-range", name=name, topology=topology.name, entity=f"networks/{name}"
         )
         if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
-            # A VM that was refused earlier is no longer a fault, because it will soon get the free address.
+            # An address is free, so a VM that is still waiting for an address will soon get one.
             yield view(health=Health.OK)
             continue
         vms = sorted(refused_vms[name])

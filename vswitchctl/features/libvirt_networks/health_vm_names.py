@@ -1,7 +1,7 @@
-"""Observe whether each name of the form `NETWORK/DOMAIN` in a topology matches exactly one VM.
+"""Check that each VM reference in a topology (`NETWORK/DOMAIN`) matches exactly one libvirt VM.
 
-Every host knows all VMs of a topology. To avoid duplicate reports, a host reports only the names for which it
-is responsible.
+Every host knows all VMs of a topology. The hosts divide the references among themselves to avoid duplicate
+reports.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vswitchctl.topology.similar_names import list_some
 
 
 class NameObserver:
-    """Derives the health of `NETWORK/DOMAIN` names. The stored topologies are its only input."""
+    """Reports references to VMs that match no VM or several VMs, using only the stored topologies."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, host: list(judge_names(stored, host)))
@@ -29,15 +29,15 @@ class NameObserver:
 
 
 def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
-    """Yield the health of the `NETWORK/DOMAIN` names that `host` is responsible for reporting.
+    """Yield the health of the VM references (`NETWORK/DOMAIN`) that this host must report.
 
-    If two domains have the same name, the host of the later domain reports the clash, because the host of the
-    first domain may have failed.
+    If two VMs have the same name, the host of the newer VM reports the clash, because the host of the older
+    VM may have failed.
     """
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):
         holder = reference.member
-        # The health result is attached to the network, so that other tenants cannot read the result.
+        # Attach the health result to the VM's network, so that other tenants cannot see the result.
         view = partial(
             HealthView,
             kind="vm-name",

@@ -72,6 +72,6 @@ def _leases(intent: Intent, domains: ObservedDomains) -> dict[LibvirtNetwork, li
                 addresses = [address.partition("/")[0] for address in interface.ip]
                 ipv4 = [address for address in addresses if ":" not in address]
                 ipv6 = [address for address in addresses if ":" in address]
-                # DHCP gives a client only its first IPv4 address.
+                # If an interface has several IPv4 addresses, DHCP assigns only the first address.
                 leases[vm.own_network] += [Lease(vm.nic.mac, address) for address in ipv4[:1] + ipv6]
     return leases

@@ -1,7 +1,6 @@
-"""Define the networks of topologies in libvirt, and report the NICs that join these networks.
+"""Define virtual networks in libvirt, and register the attached VM NICs in the cluster database.
 
-The two tasks run in separate threads. A call to a hung libvirt blocks indefinitely, and must not delay the
-report of a new NIC to the intent database.
+The two tasks run in separate threads, so that a hung libvirt call cannot delay the registration of a NIC.
 """
 
 from __future__ import annotations
@@ -44,8 +43,8 @@ LOG = logging.getLogger(__name__)
 SETTLED = scaled(60.0)
 """The grace period, in seconds, after a VM has moved between hosts.
 
-The old host keeps reporting the VM's NICs for this long, so that the new host has time to report them. The
-new host also waits this long before it treats an unreachable old host as dead.
+The old host keeps the VM's NICs registered in the database for this long, so that the new host has time to
+register them. The new host also waits this long before it treats an unreachable old host as dead.
 """
 
 RETRY_INTERVAL = 10.0
@@ -57,10 +56,10 @@ REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libv
 
 @dataclass(slots=True)
 class Membership(Watcher):
-    """Keeps the libvirt networks up to date, and reports their NICs to the intent database.
+    """Keeps the libvirt networks up to date, and registers their VM NICs in the cluster database.
 
-    Any thread may call `wake` and `close`. `answers` checks whether another host's daemon replies, and may
-    block for several seconds.
+    Any thread may call `wake` and `close`. The callback `answers` checks whether another host's daemon
+    replies, and may block for several seconds.
     """
 
     host: str
@@ -91,7 +90,7 @@ class Membership(Watcher):
         self._members.start()
 
     def wake(self) -> None:
-        """Wake both workers after a possible change in libvirt or the database. Do not wait for them."""
+        """Wake the threads that update libvirt networks and register NICs. Do not wait for them."""
         self._networks.wake()
         self._members.wake()
 
@@ -151,11 +150,11 @@ class Membership(Watcher):
         return True
 
     def _report(self) -> float | None:
-        """Report the NICs that have joined a libvirt network on this host to the intent database.
+        """Register this host's VM NICs in the cluster database, if they have joined a libvirt network.
 
-        This host deletes its report of a VM that is shut off here and that another host now has. The VM then
-        gets its network on that other host. A VM that migrates away stays reported until the new host has had
-        time to report the VM.
+        If a VM is shut off here and has moved to another host, unregister its NICs so that the new host can
+        connect them. After a migration, keep the NICs registered for a grace period, so that the new host has
+        time to register them.
 
         Return the seconds until the next run, or None if no grace period is running.
         """
@@ -192,7 +191,7 @@ class Membership(Watcher):
                     and not self.answers(owning_host[key])
                 ):
                     lost.append(key)
-                    # Restart the grace period, in case the previous host disputes the takeover of the NIC.
+                    # Restart the grace period, in case the VM's previous host claims the NIC again.
                     self._asked.remove(key)
             elif (
                 key in foreign_reports
@@ -209,8 +208,8 @@ class Membership(Watcher):
         nics += [member.nic for member in departed if self._should_keep_report(member, domains, remote_nics)]
         self._log_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
-        # Removing a host from the cluster deletes its NIC reports. Cache the reports of the local NICs, so
-        # that the VMs keep their IP addresses in that case.
+        # Removing a host from the cluster deletes the database records of its VM NICs.
+        # Cache the local NIC records, so that the VMs keep their IP addresses if this host is removed.
         self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
@@ -257,9 +256,9 @@ class Membership(Watcher):
                 self.record_event(NewEvent(kind, message, *owner))
 
     def _log_refused_claims(self, intent: Intent) -> None:
-        """Log each refused NIC report of a host once, and record an event for the refusal.
+        """Log a warning and record an event, once for each NIC registration that was rejected.
 
-        If a moving VM could explain the refusal, the refusal is logged only after a grace period.
+        If the cause may be a VM that is moving between hosts, wait for a grace period first.
         """
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
@@ -274,7 +273,7 @@ class Membership(Watcher):
     def _should_keep_report(
         self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]
     ) -> bool:
-        """Return whether to keep reporting a NIC that this host no longer sees in a libvirt network."""
+        """Return whether a NIC that has vanished from the local libvirt should stay in the database."""
         domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
             return domain.unread and not domain.interfaces
@@ -284,9 +283,9 @@ class Membership(Watcher):
         return not self._has_grace_period_elapsed(key)
 
     def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
-        """Start or continue the grace period for `key`, and return whether the period has elapsed.
+        """Return whether the grace period for `key` has elapsed. The first call starts the timer.
 
-        The period is cancelled if a run of `_report` does not call this method for the key.
+        Every run of `_report` must check the key again. Otherwise, the timer is cancelled.
         """
         self._asked.add(key)
         return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED
