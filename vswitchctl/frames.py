@@ -21,23 +21,23 @@ _BROADCAST = b"\xff" * 6
 _ETH_TYPE_RARP = 0x8035
 
 _HOP_LIMIT, _ND_HOP_LIMIT = 64, 255
-"""RFC 1700 recommends the default hop limit. RFC 4861 requires 255 for neighbour discovery."""
+"""The default hop limit is 64 (RFC 1700). Neighbour discovery requires 255 (RFC 4861)."""
 
 _DONT_FRAGMENT = 2
 
 _INTERNETWORK_CONTROL = 0xC0
-"""The type of service of ICMP errors: RFC 1812 section 4.3.2.5."""
+"""The IPv4 type of service (ToS) value for ICMP error messages (RFC 1812 section 4.3.2.5)."""
 
 _ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
 _SOLICITED_NODE_PREFIX = bytes.fromhex("ff0200000000000000000001ff")
-"""RFC 4291 section 2.7.1 defines both multicast addresses."""
+"""The IPv6 all-nodes multicast address and solicited-node prefix (RFC 4291 section 2.7.1)."""
 
 _ROUTER_FLAG, _OVERRIDE_FLAG = 4, 1
-"""The flags R and O of a neighbour advertisement: RFC 4861 section 4.4."""
+"""The Router and Override flags of an IPv6 neighbour advertisement (RFC 4861 section 4.4)."""
 
 
 class Station(NamedTuple):
-    """The sender or the receiver of a frame."""
+    """The MAC address and IP address of a frame's sender or receiver."""
 
     mac: bytes
     ip: bytes
@@ -118,7 +118,8 @@ def _arp_packet(opcode: int, sender: Station, target: Station) -> bytes:
 
 
 def _discovery_frame(sender: Station, group_ip: bytes, kind: int, body: Any) -> bytes:
-    group = Station(b"\x33\x33" + group_ip[-4:], group_ip)  # RFC 2464 section 7
+    # An IPv6 multicast MAC address is 33:33 plus the last 4 bytes of the IP address (RFC 2464 section 7).
+    group = Station(b"\x33\x33" + group_ip[-4:], group_ip)
     return _ip_frame(sender, group, IPPROTO_ICMPV6, icmpv6.icmpv6(kind, data=body), hop_limit=_ND_HOP_LIMIT)
 
 

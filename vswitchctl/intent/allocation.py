@@ -38,11 +38,15 @@ def _allocate_numbers(
     spent: Callable[[str], Conflict],
     declared: Mapping[str, int] = MappingProxyType({}),
 ) -> dict[str, int]:
-    """Assign each name its declared number, its current number or the first free number.
+    """Assign a unique number, such as a VLAN tag or VNI, to each name.
 
-    `declared` overrides `kept`, which contains the current numbers. `used` contains numbers that are not
-    available. If no number is left for a name, the function raises the error that `spent` returns. The result
-    is deterministic.
+    The result is deterministic. The order of preference is:
+
+    1. The number that the topology file sets (`declared`).
+    2. The number that the name already has (`kept`).
+    3. The first available number in `free`.
+
+    Choices 2 and 3 skip the numbers in `used`. If no number is left, raise the error `spent(name)`.
     """
     numbers, taken = dict(declared), {*used, *declared.values()}
     for name in names:
@@ -88,12 +92,14 @@ def allocate_zones(
 ) -> dict[str, int]:
     """Allocate a conntrack zone for each interface with ACLs and for each router with NAT.
 
-    Interfaces and routers keep their current zones from `kept` if possible. A zone that this change releases
-    is reused only if no other zone is free, because the zone still contains connections.
+    The current assignments (`kept`) are preserved if possible. A newly released zone is reused only as a last
+    resort, because it still contains old connections.
 
-    `taken` contains the (host, zone) pairs of other topologies, with the host names that `placement` returns.
-    A zone must be unique on its host, because all datapaths of a host share one connection table. The result
-    is deterministic. Raises Conflict if all 65535 zones of a host are in use.
+    A zone must be unique on its host, because all datapaths of a host share one connection table. `taken`
+    therefore lists the (host, zone) pairs that other topologies use. Its host names must match the result of
+    `placement`.
+
+    The result is deterministic. Raises Conflict if all 65535 zones of a host are in use.
     """
     users_by_host = defaultdict[str, list[str]](list)
     for user, host in _zone_users(topology):
@@ -121,8 +127,8 @@ def allocate_zones(
 def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
-    An interface that can migrate needs the same zone on all hosts, so its host is EVERYWHERE. A router with
-    NAT also has the host EVERYWHERE, and its name has the form 'routers/NAME'.
+    NAT routers and interfaces that can migrate need the same zone on all hosts. Their host is the wildcard
+    EVERYWHERE. A router's name has the form 'routers/NAME'.
     """
     places = placement(topology)
     for end, interface in topology.endpoints().items():
@@ -197,7 +203,7 @@ def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple
 class ResourceClaim(NamedTuple):
     """A resource that a topology reserves on a host, such as a device name.
 
-    `host` is a host name that `placement` returns, or EVERYWHERE for all hosts.
+    `host` is a host name, HOME for the topology's default host, or EVERYWHERE for all hosts.
     """
 
     host: str
@@ -206,9 +212,10 @@ class ResourceClaim(NamedTuple):
 
 
 def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """Return the (host, conntrack zone) pairs of all topologies except the topology named `but`.
+    """Return the conntrack zones that other topologies use, as (host, zone) pairs.
 
-    In the result, the placeholder HOME replaces the host name `home`.
+    `but` names the topology to exclude. `home` is that topology's default host, which appears in the result
+    as the placeholder HOME.
     """
     zones = set()
     for stored in intent.values():
@@ -236,8 +243,7 @@ def claims(
             yield ResourceClaim(places.get(name, HOME), resource, f"nodes/{name}")
     for place, switch in remote_switches(topology).items():
         for bridge, session in switch.sessions.items():
-            # The daemon that manages a remote switch identifies bridges by name, so the name must be unique
-            # on the daemon's host.
+            # The daemon identifies bridges by name, so reserve a remote bridge's name on the daemon's host.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
     for end, place in _zone_users(topology):

@@ -1,8 +1,12 @@
-"""Calculate the database rows of a changed topology, including its allocated numbers.
+"""Build the database rows of a changed topology, and allocate its VLAN tags, zones and meters.
 
-`edit_rows` builds only the rows of the changed entities. The other rows remain the same objects and need no
-comparison. `rebuild_rows` builds all rows, for changes that may affect the numbers or reserved resources of
-other entities. In both cases, the transaction contains only the rows that differ.
+`edit_rows` is the fast path for small changes, such as an edit to one VM. It reuses the unchanged rows, so
+they need no comparison.
+
+`rebuild_rows` builds every row. It handles changes that may affect allocations or reserved resources
+elsewhere in the topology.
+
+In both cases, only the rows that differ are written to the database.
 """
 
 from __future__ import annotations
@@ -54,7 +58,7 @@ from vswitchctl.topology.single_node import reduce_to_endpoints
 
 COLUMNS = {held.column: held for held in TOPOLOGY.holds}
 NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
-"""Maps each node kind to the column of table Topology that refers to nodes of that kind."""
+"""The column of the database table Topology that lists each kind of node, such as bridges or VMs."""
 
 
 def rebuild_rows(
@@ -65,10 +69,11 @@ def rebuild_rows(
     host: str,
     others: Claims,
 ) -> tuple[Part, Stored]:
-    """Build all rows of a topology, and return them with the matching `Stored` object.
+    """Build all database rows of a topology, and allocate its VLAN tags, zones, VNIs and meters.
 
-    The `Stored` object has generation 0. `host` is recorded as the default host of a new topology. `others`
-    contains the resources that other topologies have reserved. Raises Conflict and InvalidTopology.
+    Return the rows and their in-memory form, whose generation number is still 0. If the topology is new,
+    `host` becomes its default host. `others` contains the resources that other topologies have reserved.
+    Raises Conflict and InvalidTopology.
     """
     home = (old_rows.columns["home"] if old_rows is not None else "") or host
     check_claims(topology, home, others)
@@ -91,7 +96,10 @@ def _network_numbers(rows: Part | None, column: str) -> dict[str, int]:
 
 
 def can_edit_rows(change: ChangeSet, before: Topology) -> bool:
-    """Return whether a change is limited to ACLs and groups, or to one namespace or VM with its links."""
+    """Return whether a change is small enough to be stored without rebuilding all database rows.
+
+    A small change affects only ACLs and groups, or only one namespace or VM and its links.
+    """
     if change.is_policy_only:
         return True
     nodes, links = change.entities.get("nodes", {}), change.entities.get("links", {})
@@ -115,10 +123,13 @@ def edit_rows(
     sources: Mapping[str, str],
     read_claims: Callable[[], Claims],
 ) -> tuple[Part, Stored]:
-    """Rebuild only the changed rows, and return all rows with the matching `Stored` object.
+    """Apply a small topology change by rebuilding only the affected database rows.
 
-    `can_edit_rows` must accept the change. `topology` and `sources` already include the change. The `Stored`
-    object still has the old generation and the old source locations. Raises Conflict and InvalidTopology.
+    Call this function only if `can_edit_rows` returns true. `topology` and `sources` must already include the
+    change.
+
+    Return all rows and their in-memory form. The in-memory form still has the old generation number and the
+    old 'file:line' locations. Raises Conflict and InvalidTopology.
     """
     rows = replace(old_rows, parts=dict(old_rows.parts))
     after = replace(before, topology=topology, places=allocate_rules(topology, before))
@@ -148,7 +159,7 @@ def _entity_rows(held: ChildColumn, name: str, entity: object, sources: Mapping[
 def _policy_rows(
     rows: Part, section: str, changed: Collection[str], after: Stored, sources: Mapping[str, str]
 ) -> dict[Key, Part]:
-    """Return the rows of all ACLs or of all groups, with new rows for the `changed` names."""
+    """Return the database rows of a topology's ACLs or groups, rebuilding only the changed rows."""
     old, new = rows.parts[section], dict[Key, Part]()
     for name, entity in getattr(after.topology, section).items():
         if name not in changed:
@@ -163,7 +174,10 @@ def _policy_rows(
 def _allocate_node_numbers(
     reduced: Topology, before: Stored, others: Claims
 ) -> tuple[dict[str, int], dict[str, int]]:
-    """Return the conntrack zones and the meter numbers for the only namespace or VM in `reduced`."""
+    """Allocate conntrack zones and meter numbers for the interfaces of one namespace or VM.
+
+    `reduced` is the topology without any other namespaces or VMs.
+    """
     endpoints, limited = reduced.endpoints(), set(reduced.limited())
     with_acls = [endpoint for endpoint, interface in endpoints.items() if interface.acls]
     with_limits = [endpoint for endpoint in endpoints if endpoint in limited]
@@ -177,7 +191,11 @@ def _allocate_node_numbers(
 def _allocate(
     endpoints: Iterable[str], stored: Mapping[str, int], reserved: Iterable[int], pool: range, noun: str
 ) -> dict[str, int]:
-    """Give each endpoint its stored number or the lowest free number. Raises Conflict."""
+    """Assign a conntrack zone or meter number to each endpoint.
+
+    An endpoint keeps its current number, or gets the lowest free number. Raises Conflict if no number is
+    free.
+    """
     used, numbers = {*stored.values(), *reserved}, dict[str, int]()
     free = (number for number in pool if number not in used)
     for endpoint in endpoints:
@@ -199,9 +217,9 @@ def _with_node(
     zones: Mapping[str, int],
     meters: Mapping[str, int],
 ) -> Part:
-    """Return the topology's rows with one node added, replaced or removed.
+    """Return the topology's database rows with one node added, replaced or removed.
 
-    Nodes of all kinds share one sequence of positions.
+    A new node is ordered after all existing nodes, regardless of their kind.
     """
     old_node, node = old.nodes.get(name), new.nodes.get(name)
     if old_node is None:
@@ -224,7 +242,7 @@ def _with_node(
 
 
 def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: Mapping[str, str]) -> Part:
-    """Return the rows with the new links of a node in place of its old links."""
+    """Return the topology's database rows with a node's old links replaced by its new links."""
     links = {link_name(link): link for link in new}
     for name in set(map(link_name, old)) - links.keys():
         rows = without_child(rows, "links", name)
@@ -234,7 +252,7 @@ def _with_links(rows: Part, old: Iterable[Link], new: Iterable[Link], sources: M
 
 
 def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> list[ResourceClaim]:
-    """Return the resources that a node and its interfaces reserve."""
+    """Return the resources that a node reserves, such as VM NICs and conntrack zones."""
     return [
         claim
         for claim in claims(topology, zones)
@@ -243,9 +261,9 @@ def _node_claims(topology: Topology, name: str, zones: Mapping[str, int]) -> lis
 
 
 def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[ResourceClaim]) -> Part:
-    """Return the topology's rows with a node's old resource claims replaced by its new claims.
+    """Return the topology's database rows with updated resource reservations for one node.
 
-    Raises Conflict if another node already uses one of the resources.
+    Raises Conflict if another node already uses one of the resources, such as a VM NIC.
     """
     home, stored = rows.columns["home"], rows.parts[CLAIMS]
     old_claims = {(claim.host or home, claim.what) for claim in old}
@@ -270,9 +288,10 @@ def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[Resourc
 
 
 def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
-    """Return the key of the row that reserves a resource on a host, or None if there is no such row.
+    """Return the key of the database row that reserves a resource on a host, or None.
 
-    A key is (resource, index). The index starts at 0 and distinguishes the rows of different hosts.
+    The same resource name can be reserved on several hosts. The keys are then (resource, 0), (resource, 1)
+    and so on.
     """
     keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
     return next((key for key in keys if rows[key].columns["host"] == host), None)

@@ -1,4 +1,4 @@
-"""Manage the connection to the intent database and the in-memory replica of its rows."""
+"""Manage the connection to the database of topologies, and the in-memory replica of its rows."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ DATABASE_TIMEOUT = scaled(5.0)
 
 
 class IntentClient:
-    """The thread-safe base class of `IntentDatabase` that owns the connection and the replica."""
+    """Manages the database connection and the in-memory replica of the database rows.
+
+    This class is the thread-safe base class of `IntentDatabase`.
+    """
 
     def __init__(
         self,
@@ -36,18 +39,22 @@ class IntentClient:
     ) -> None:
         """Start connecting to the database in the background.
 
-        `remote` is an address as described in ovsdb(7), such as 'unix:/run/vswitchctl/intent.sock'. For a
-        cluster, separate several addresses with commas. `pki_dir` contains this host's certificate for 'ssl:'
-        addresses.
+        `remote` is an ovsdb(7) address, such as 'unix:/run/vswitchctl/intent.sock'. For a cluster, separate
+        the addresses with commas.
 
-        `on_change` is called after any client changes a topology, but not after a status report.
-        `on_arrivals` is called when the reports of incoming VM migrations change, which requires no
-        compilation. Both callbacks run in the connection's thread, so they must return immediately and must
-        not write to the database. `on_transaction` is called in the caller's thread after each transaction.
+        - `pki_dir` contains this host's certificate for 'ssl:' addresses.
+        - `host` is this host's name in resource reservations and status reports.
+        - `address` is the address at which other daemons reach this daemon.
+        - `on_change` is called after any client changes a topology, but not after a status report.
+        - `on_arrivals` is called when the reports of incoming VM migrations change. No recompilation is
+          needed.
+        - `on_transaction` is called in the caller's thread after each transaction.
 
-        `host` is the host name under which resources are reserved and reports are written. `address` is the
-        address at which other daemons reach this daemon. If `only_own` is true, the client replicates only
-        this host's topologies. Such a client cannot write topologies or read their history.
+        `on_change` and `on_arrivals` run in the connection's thread. They must return immediately, and must
+        not write to the database.
+
+        If `only_own` is true, the client replicates only this host's topologies. The client then cannot write
+        topologies or read their history.
         """
         self.host = host or socket.gethostname()
         self._address = address
@@ -61,10 +68,10 @@ class IntentClient:
         self._wake_times: list[float] = []
 
     def _read_again_after(self, seconds: float) -> None:
-        """Schedule a new read of the topologies and a call of `on_change` after `seconds`.
+        """Start a timer that rereads the topologies and calls `on_change` after `seconds`.
 
-        The timer lets a host's takeover of a VM take effect when it is due. The caller must hold the
-        connection's lock.
+        A host may have to wait before it takes over a VM from another host. The timer makes the takeover
+        happen when the wait ends. The caller must hold the connection's lock.
         """
         self._wake_times.append(time.monotonic() + seconds)
         if self._timer is None:
@@ -90,7 +97,7 @@ class IntentClient:
 
     @property
     def followed(self) -> str:
-        """Return the identifier of the replicated database. See `IntentIdl.followed`."""
+        """Return the identifier of the database that this client replicates."""
         return str(self._connection.idl.followed)
 
     @property
@@ -100,7 +107,7 @@ class IntentClient:
 
     @property
     def cut_off(self) -> bool:
-        """Return whether the client is disconnected from all servers that have the current database."""
+        """Return whether the client has no connection to an up-to-date database server."""
         replica = self._connection.idl
         return not (self.connected or (replica.half and replica.is_connected()))
 

@@ -19,16 +19,22 @@ from vswitchctl.model.topology import (
 
 @dataclass(frozen=True, slots=True)
 class Codec:
-    """Converts an attribute of the model to a column's value and back."""
+    """A pair of functions that convert a topology setting to a database column value and back."""
 
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
     nested_keys: tuple[str, ...] = ()
-    """The keys of a nested model that the column can store. Other keys go into column `extra_keys`."""
+    """The fields of a nested setting that this column stores, such as a bond's 'mode' and 'lacp'.
+
+    Any remaining fields are stored in the column `extra_keys`.
+    """
 
 
 def _map_of(**defaults: Any) -> Codec:
-    """Return a codec that stores the given keys of a nested model in a map, omitting default values."""
+    """Return a codec that stores a nested setting, such as a bond's options, as an OVSDB map.
+
+    Each keyword argument gives a field name and its default. Fields that equal their default are not stored.
+    """
 
     def encode(model: BaseModel) -> Any:
         values = vars(model)
@@ -52,7 +58,7 @@ rows that were written before schema 1.22.
 MAP = Codec(dict, dict)
 TEXT = Codec(str, lambda column: column)
 TEXTS = Codec(lambda value: dict(enumerate(map(str, value))), LIST.decode)
-"""This codec stores a list of numbers and strings as strings. The model parses the numbers again."""
+"""This codec stores each item of a list as a string. Numbers are parsed again when a topology loads."""
 PEER = _map_of(cidr=None, network=None, group=None, interface=None, portgroup=None)
 OPTIONAL_TEXT = Codec(
     lambda value: [] if value is None else [str(value)], lambda column: column[0] if column else None
@@ -79,9 +85,9 @@ DEVICES = Codec(
     lambda value: value if isinstance(value, str) else " ".join(value),
     lambda column: tuple(column.split()) if " " in column else column,
 )
-"""This codec stores device names separated by spaces, which a device name cannot contain.
+"""This codec stores a list of device names as one space-separated string.
 
-A single name is stored in the same form as in older versions.
+Device names cannot contain spaces. A single name has the same format as in older versions of vswitchctl.
 """
 OPTIONAL_DEVICES = Codec(
     lambda value: [] if value is None else [DEVICES.encode(value)],
@@ -92,16 +98,16 @@ DHCP = Codec(
     lambda value: [] if value is None else [value.model_dump_json(exclude_defaults=True)],
     lambda column: json.loads(column[0]) if column else None,
 )
-"""This codec stores the DHCP settings that differ from their defaults as JSON."""
+"""This codec stores DHCP settings as JSON, omitting default values."""
 
 UNLESS_FALSE = optional_with_default(True)
 UNLESS_TRUE = optional_with_default(False)
 LEARNED = optional_with_default(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
-"""This codec stores the physical LAN of an uplink.
+"""This codec stores the name of the physical LAN to which an uplink is connected.
 
-Before schema 1.21, the column did not exist and uplinks never shared a LAN. An empty column therefore decodes
-to SEPARATE.
+Before schema 1.21, the column did not exist and uplinks never shared a LAN. An empty column therefore means
+that the uplink has its own LAN (SEPARATE).
 """
 
 

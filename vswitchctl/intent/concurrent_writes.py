@@ -1,7 +1,7 @@
-"""Refuse a write if the topology has changed since the generation that the caller expects.
+"""Refuse a write if another client has changed the topology since the caller read it.
 
-Each command runs this check inside its transaction. The transaction and the check are repeated if another
-client commits first.
+Each database command compares the topology's generation (version number) inside its transaction. The
+transaction and the comparison are repeated if another client commits first.
 """
 
 from __future__ import annotations

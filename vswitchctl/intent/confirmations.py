@@ -1,7 +1,7 @@
 """Track the topology changes that are rolled back unless the user confirms them in time.
 
-Each unconfirmed generation has one row in table Confirmation. The transaction that stores the generation
-inserts the row. The transaction that confirms or rolls back the generation deletes the row.
+Each unconfirmed change has one row in the database table Confirmation. The row is inserted in the same
+transaction as the change. The row is deleted in the transaction that confirms or rolls back the change.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from vswitchctl.model.state.intent import Unconfirmed
 
 
 class ConfirmCommand(IntentCommand):
-    """Confirms the current generation of a topology, so that the generation is not rolled back.
+    """Confirms the latest change to a topology, so that the change is not rolled back automatically.
 
-    The result is the deleted `Unconfirmed` record. Raises NotFound if no confirmation is pending.
+    The result describes the change that was waiting. Raises NotFound if no confirmation is pending.
     """
 
     def __init__(self, replica: Replica, name: str) -> None:
@@ -41,23 +41,23 @@ class ConfirmCommand(IntentCommand):
 
 
 def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:
-    """Yield every generation that awaits confirmation. The caller must hold the replica's lock."""
+    """Yield every unconfirmed topology change. The caller must hold the database replica's lock."""
     for row in tables[CONFIRMATION].rows.values():
         until = datetime.fromtimestamp(row.until / 1000, UTC)
         yield Unconfirmed(row.topology, row.generation, row.back, until, row.host)
 
 
 def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed | None:
-    """Return the pending confirmation of the given generation, or None.
+    """Return the pending confirmation for a generation (version) of a topology, or None.
 
-    Rows of earlier generations are ignored. An older version of vswitchctl leaves such rows behind when it
-    writes the topology.
+    Confirmation rows for earlier generations are stale and are ignored. Older releases of vswitchctl leave
+    stale rows behind when they write a topology.
     """
     return next((pending for pending in unconfirmed(tables) if pending[:2] == (topology, generation)), None)
 
 
 def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
-    """Raise Conflict if a generation awaits confirmation, because a new write would silently confirm it."""
+    """Raise Conflict if a topology change is unconfirmed, because a new write would confirm it."""
     if waiting is not None:
         name, until = waiting.topology, f"{waiting.until.astimezone():%H:%M:%S}"
         raise Conflict(
@@ -73,7 +73,7 @@ def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
 
 
 def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
-    """Raise NotFound if the topology has no generation that awaits confirmation."""
+    """Raise NotFound if no change to the topology is waiting for confirmation."""
     if waiting is None:
         raise NotFound(
             f"topology '{topology}' has no change that is waiting for confirmation",
@@ -84,10 +84,11 @@ def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
 def start_confirmation_operations(
     waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int
 ) -> list[Operation]:
-    """Return the operations that require generation `fresh` to be confirmed within `seconds`.
+    """Return the OVSDB operations that set a confirmation deadline for the topology change `fresh`.
 
-    `fresh.back` is the preceding generation. If the confirmation `waiting` is already pending, the operations
-    replace it but keep its rollback target, which is the last confirmed generation.
+    Without confirmation within `seconds`, the topology is rolled back to its last confirmed version. If an
+    earlier change is still unconfirmed (`waiting`), the new deadline replaces the old deadline, and a
+    rollback undoes both changes.
     """
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:

@@ -74,10 +74,10 @@ def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> lis
 def joining_nics(
     wanted: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
-    """Yield the NICs of this host that join a topology's network through libvirt.
+    """Yield the VM NICs on this host that are attached to a libvirt network of vswitchctl.
 
-    NICs that a topology file declares are skipped. `topologies` are all topologies that the host knows, as
-    their files declare them.
+    A NIC is skipped if a topology file declares it explicitly. To find these declarations, `topologies` must
+    contain every topology that the host knows, as written in its file.
     """
     documents = {topology.name: topology for topology in topologies}
     owner_by_name = {network.name: owner for owner, network in wanted.items()}
@@ -114,9 +114,11 @@ def _declared_nics_and_macs(
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """Return the VM NICs and the MAC addresses that the topology files declare.
 
-    The first result contains (domain, MAC address) for each NIC. The second result maps each MAC address to
-    the (topology, tenant) pairs that use the address. Generated MAC addresses are omitted, because they never
-    have the prefix of a libvirt NIC (see `model/document/derived_macs.py`).
+    Each NIC is a (libvirt domain, MAC address) pair. Each MAC address maps to its users, as (topology,
+    tenant) pairs.
+
+    MAC addresses that vswitchctl generates are omitted. Their prefix differs from libvirt's prefix, so they
+    cannot collide with a libvirt NIC (see `model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:
@@ -139,10 +141,12 @@ def network_states(
     stored: Iterable[Stored],
     refused: Mapping[tuple[str, str], str] = NONE_REFUSED,
 ) -> tuple[dict[Owner, str], dict[Owner, Remark]]:
-    """Return the networks that libvirt has yet to define or update, and the blocked networks and NICs.
+    """Explain why libvirt networks and their NICs are not ready, for the status output.
 
-    Both results contain a reason for each entry. `refused` maps (libvirt URI, network name) to the reason why
-    libvirt refused to define the network.
+    The first result lists the networks that still have to be defined or updated in libvirt. The second result
+    lists the networks and NICs that have a problem, such as a name conflict.
+
+    `refused` contains libvirt's error messages, keyed by (libvirt URI, network name).
     """
     pending, problems = dict[Owner, str](), dict[Owner, str]()
     for entry in stored:

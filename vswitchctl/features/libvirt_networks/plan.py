@@ -1,4 +1,4 @@
-"""List the libvirt networks that applying or destroying a topology adds, changes or deletes."""
+"""Preview the changes to libvirt networks before a topology is applied or destroyed."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
 
 
 class NetworkStatus:
-    """Reports the networks that libvirt does not have yet, and the NICs that a network has refused."""
+    """Reports libvirt networks that are not defined yet, and VM NICs that could not join a network."""
 
     def __init__(self) -> None:
         self._own_networks = Latest(list_desired_libvirt_networks)

@@ -27,7 +27,7 @@ IPV6_NEXT_HOP_REMEDY = (
 def check_outside_networks(subject: Subject) -> Iterator[Issue]:
     """Check that each NAT router has an outside network, and a route with a next hop in that network.
 
-    No router may list the outside network under `networks`.
+    An outside network must not also be an inside network of any router (key `networks`).
     """
     for name, router in subject.topology.routers.items():
         path: Path = ("routers", name)
@@ -54,7 +54,10 @@ def check_outside_networks(subject: Subject) -> Iterator[Issue]:
 
 
 def _suggest_outside_network(subject: Subject, router: Router) -> str:
-    """Return the remedy for a missing `outside` key. Suggest the network of the default route's next hop."""
+    """Return advice for a NAT router that declares no outside network.
+
+    If possible, the advice suggests the network that contains the next hop of the default route.
+    """
     via = next((route.via for route in router.routes if ip_network(route.to).prefixlen == 0), "")
     candidates = (
         name
@@ -119,7 +122,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
         return
     occupied = _OccupiedAddresses(subject)
     for network, names in shared.items():
-        # A NAT pool has at most MAX_POOL addresses, so the dictionary can afford one entry for each address.
+        # Tracking each address separately is cheap, because a NAT pool has at most MAX_POOL addresses.
         owners: dict[int, str] = {}
         for name in names:
             router, keys = topology.routers[name], dict[int, str]()
@@ -179,7 +182,7 @@ class _OccupiedAddresses:
         }
 
     def issues(self, network: str, addresses: Range, path: Path) -> Iterator[Issue]:
-        """Check that the addresses are valid host addresses, and that no endpoint or next hop uses them."""
+        """Report NAT addresses that collide with an endpoint, next hop, network or broadcast address."""
         numbers = range(addresses.first, addresses.last + 1)
         endpoints, edges = self._endpoints[network], self._edges[network]
         for number in filter(endpoints.__contains__, numbers):
@@ -200,7 +203,7 @@ class _OccupiedAddresses:
 
 
 class _InnerSubnets:
-    """Finds the networks of a router that contain an address."""
+    """An index that finds a router's inside networks by IP address."""
 
     def __init__(self, subject: Subject, router: Router) -> None:
         networks = ((name, subject.network(name)) for name in dict.fromkeys(router.networks))
@@ -259,9 +262,10 @@ def _check_address_range(
 
 
 def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
-    """Warn of endpoints in a NAT router's outside network whose host has no uplink to that network.
+    """Warn if an endpoint in a NAT router's outside network cannot reach the inside networks.
 
-    Only a host with such an uplink knows the translated connections.
+    The endpoint's host needs an uplink to the outside network, because only hosts with that uplink have the
+    NAT connection state.
     """
     shared = group_routers_by_outside_network(subject.topology)
     if not shared or not subject.topology.hosts:

@@ -54,7 +54,11 @@ def check_targets(subject: Subject) -> Iterator[Issue]:
 
 
 def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
-    """Report two floating IPs that may lead to the same NIC of a VM that joins through a libvirt network."""
+    """Report an error if two floating IPs may point to the same VM NIC.
+
+    This check covers VMs that are attached through a libvirt network instead of being declared in the
+    topology file.
+    """
     earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
     for address, text in router.floating.items():
         reference = parse_reference(text)
@@ -78,7 +82,10 @@ def _repeated_references(subject: Subject, name: str, router: Router) -> Iterato
 
 
 def _check_joining_target(subject: Subject, router: Router, reference: VmName, path: Path) -> Iterator[Issue]:
-    """Check that a target VM that joins through a libvirt network gets an IPv4 address behind the router."""
+    """Check that a VM in a libvirt network can be the target of a floating IP or port forward.
+
+    The VM's network must be an inside network of the router, and must have an IPv4 subnet.
+    """
     yield from reference_issues(subject, reference, path)
     name, network = reference.network, subject.network(reference.network)
     if network is None:
@@ -141,7 +148,7 @@ def _check_target(subject: Subject, router: Router, text: str, path: Path) -> It
 
 
 def _endpoint_with_address(subject: Subject, router: Router, text: str) -> str | None:
-    """Return the endpoint in the router's networks that has this address, if the text is an address."""
+    """Return the endpoint behind the router that has the IP address `text`, or None."""
     try:
         address = ip_address(text)
     except ValueError:
@@ -165,8 +172,8 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
             continue
         first, last = forward.ports
         port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
-        # The port ranges are sorted and disjoint, so it is enough to check the last range that starts at or
-        # before `last`.
+        # The existing port ranges are sorted and do not overlap.
+        # It is enough to compare the new port range with the last range that starts at or before its end.
         position = bisect_right(port_ranges, last, key=itemgetter(0))
         clash = port_ranges[position - 1] if position else None
         if clash is not None and first <= clash[1]:
@@ -183,7 +190,10 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
 def _check_forward_targets(
     subject: Subject, router: Router, forward: Forward, path: Path, valid_targets: set[str]
 ) -> Iterator[Issue]:
-    """Check the targets of a port forward. `valid_targets` collects the endpoints that passed the check."""
+    """Check the target endpoints and target ports of a port forward.
+
+    Valid endpoints are cached in `valid_targets`, so that they are checked only once.
+    """
     first, last = forward.ports
     for index, text in enumerate(forward.to):
         if text in valid_targets:

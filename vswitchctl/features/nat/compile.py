@@ -1,4 +1,7 @@
-"""Compile the NAT routers of each bridge for this host's gateway role and available kernel modules."""
+"""Compile the NAT configuration of each bridge on this host.
+
+The result depends on the available kernel modules, and on whether this host is the active gateway host.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +22,9 @@ from vswitchctl.model.switch import LanGateway, SwitchNat
 
 @step(forwarding_plan, attached_outer_hops)
 def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]) -> list[MacLocation]:
-    """Return static MAC entries for the next hops of NAT routers in outside networks.
+    """Return static MAC table entries for the upstream next hops of NAT routers.
 
-    These entries make the other bridges forward outbound packets to the bridge that performs NAT.
+    The entries steer outbound packets to the bridge that performs NAT.
     """
     locations = []
     for network, hops in outer.items():
@@ -38,7 +41,7 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
 def _missing_modules(
     wiring: Wiring, system_datapath: bool, modules: frozenset[str]
 ) -> dict[str, frozenset[str]]:
-    """Return the missing kernel modules of NAT helpers, for each bridge on the kernel datapath."""
+    """Map each bridge on the kernel datapath to the NAT helper modules that the kernel lacks."""
     return {
         name: modules
         for name, bridge in wiring.ovs.bridges.items()
@@ -52,7 +55,10 @@ def _nats(
     gateways: Mapping[str, Sequence[LanGateway]],
     missing: Mapping[str, frozenset[str]],
 ) -> dict[str, tuple[SwitchNat, ...]]:
-    """Return the NAT routers of each bridge. On a shared LAN, only the active gateway host uses the pool."""
+    """Return the NAT routers of each bridge.
+
+    If several hosts share the outside LAN, only the active gateway host uses a router's NAT address pool.
+    """
     active_tags = {gateway.tag for gateway in chain.from_iterable(gateways.values()) if gateway.answers}
     return {
         bridge: tuple(

@@ -37,11 +37,12 @@ from vswitchctl.topology.queries.routing import is_routed, outer_router, uplinks
 
 
 class OuterHop(NamedTuple):
-    """A next hop of a NAT router in the router's outside network.
+    """An upstream next hop of a NAT router.
 
-    `mac` is the placeholder destination MAC address of packets that are not translated yet. `onward` is the
-    destination MAC address after translation. `asked` is true if the next hop's real MAC address is not
-    declared and must be resolved. `end` is the next hop's endpoint, or an uplink that leads to the next hop.
+    - `mac` is a placeholder destination MAC address, which packets carry before NAT.
+    - `onward` is the destination MAC address after NAT.
+    - `end` names the endpoint or uplink through which the next hop is reached.
+    - `asked` is true if the next hop's real MAC address must be resolved with ARP.
     """
 
     router: str
@@ -55,7 +56,7 @@ class OuterHop(NamedTuple):
 def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
     """Yield the next hops of all NAT routers in an outside network.
 
-    A next hop that is not an endpoint of the topology is yielded once for each uplink.
+    An external next hop, such as a physical router, is yielded once for each uplink of the network.
     """
     names = group_routers_by_outside_network(topology).get(network, ())
     ends = _endpoints_by_address(topology, network) if names else {}
@@ -85,10 +86,11 @@ def _endpoints_by_address(topology: Topology, network: str) -> dict[str, str]:
 
 
 class LanAddresses(NamedTuple):
-    """The NAT addresses of an outside network on a physical LAN, grouped by the host that serves them.
+    """The NAT addresses on a physical LAN, grouped by the host that translates them.
 
-    The active gateway host serves the addresses in `pool`. `own` contains the floating IPs of this host, and
-    `others` contains the floating IPs of other hosts.
+    - `pool` contains the addresses that the active gateway host translates.
+    - `own` contains the floating IPs that this host translates.
+    - `others` contains the floating IPs that other hosts translate.
     """
 
     pool: tuple[int, ...] = ()
@@ -97,7 +99,10 @@ class LanAddresses(NamedTuple):
 
 
 class NatPlan:
-    """The NAT rules of all routers, without OpenFlow port numbers. `here` names this host's bridges."""
+    """The compiled NAT rules of all routers, before OpenFlow port numbers are filled in.
+
+    The argument `here` contains the names of this host's bridges.
+    """
 
     def __init__(
         self,
@@ -147,9 +152,9 @@ class NatPlan:
         )
 
     def at(self, bridge: str, hops: Mapping[str, list[NatHop]]) -> Iterator[SwitchNat]:
-        """Yield the NAT routers whose packets enter their outside network at this bridge.
+        """Yield the routers for which the given bridge performs NAT.
 
-        `hops` maps the name of each router to its next hops on the bridge.
+        `hops` maps each router name to the upstream next hops that the bridge reaches.
         """
         for network, bridges in self._entries.items():
             for name, router in self._routers_by_network[network].items() if bridge in bridges else ():
@@ -202,14 +207,14 @@ def _inside_prefixes(
 ) -> tuple[Prefix, ...]:
     """Return the IPv4 prefixes that are on the inside of a NAT router.
 
-    These prefixes are the subnets of the router's networks, and the destinations of its routes that have an
-    inside next hop. The longest prefix decides, as in routing. A default route is ignored, because it does
-    not show on which side an address is.
+    The subnets of the router's networks are inside. The destination of a static route is inside if the next
+    hop is inside. If prefixes overlap, the longest prefix wins. Default routes are ignored, because they
+    match both inside and outside addresses.
     """
     outer_network = topology.networks[router.outside or ""]
     routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]
     subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
-    # If two entries have the same prefix, the later entry decides.
+    # If a route and a subnet have the same prefix, the subnet decides whether the prefix is outside.
     is_outside = {
         prefix: outside
         for text, outside in (*routes, *subnets, *((text, True) for text in outer_network.subnets))
@@ -218,7 +223,7 @@ def _inside_prefixes(
     is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
     inside: list[IPv4Network] = []
     for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
-        # The list is sorted and free of overlaps, so only one of its entries can contain the prefix.
+        # The inside prefixes are sorted and disjoint, so at most one of them can contain the new prefix.
         position = bisect_right(inside, prefix.network_address, key=attrgetter("network_address"))
         covered = position > 0 and prefix.subnet_of(inside[position - 1])
         if covered and is_outside[prefix]:
@@ -317,7 +322,7 @@ def nat_plan(plan: ForwardingPlan, zones: Mapping[str, int]) -> NatPlan:
 
 @step(forwarding_plan)
 def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
-    """Return the next hops of each outside network that are connected to a switch."""
+    """Map each outside network to its NAT next hops, omitting next hops without a link to a switch."""
     return {
         network: [
             hop for hop in outer_hops(plan.topology, network) if hop.end in plan.paths[network].attached

@@ -17,9 +17,9 @@ from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.time_scale import scaled
 
 EXHAUSTION_TIMEOUT = scaled(60.0)
-"""A router counts as out of NAT ports for this many seconds after its last drop.
+"""A router is reported as out of NAT ports for this many seconds after its last dropped packet.
 
-The time is long because clients wait longer before each retry.
+The period is long because clients back off, which leaves long gaps between drops.
 """
 
 
@@ -55,7 +55,7 @@ class ExhaustedRouter(NamedTuple):
 
     @property
     def remedy(self) -> str:
-        """Return the advice that follows the problem in an event about exhausted NAT ports."""
+        """Return advice on how to fix the shortage of NAT ports."""
         return (
             f"declare a larger NAT pool of unused addresses, for example 'nat: {self.larger_pool}'. If the "
             "router has reached its connection limit, run 'vswitchctl doctor' to see how to raise the limit"
@@ -106,7 +106,7 @@ class ExhaustedPorts:
             return tuple(routers[owner] for owner in sorted(self._since))
 
     def drop_ages(self) -> dict[Owner, float]:
-        """Return the seconds since the last drop was noticed, for each router that counts as exhausted."""
+        """Map each router that is out of NAT ports to the seconds since its last observed packet drop."""
         now = self._clock()
         with self._lock:
             return {owner: now - moment for owner, moment in self._since.items()}
@@ -123,7 +123,7 @@ def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:
 def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
     """Return an event for each router that has no free NAT port.
 
-    The `doctor` command learns of these routers from the health monitor instead.
+    The result contains no warnings for `vswitchctl doctor`, because the health monitor already supplies them.
     """
     return Detection(events={("nat", router.topology, router.router): _event(router) for router in routers})
 

@@ -16,16 +16,17 @@ MAX_FORWARD_FLOWS = 30_000
 """Maximum number of flows that all port forwards of one topology may need on one host."""
 
 MIN_SHARES = 16
-"""A port forward with several targets splits the clients' source ports into at least this many groups.
+"""The minimum number of load-balancing buckets for a port forward with several targets.
 
-The flows are built in openflow_apps/nat/app.py. A unit test compares their number with this module's count.
+The client's source port selects the bucket. `openflow_apps/nat/app.py` builds the flows, and a unit test
+checks that this module predicts their number correctly.
 """
 
 
 def count_forward_flows(forward: Forward) -> int:
-    """Return the highest number of flows that a port forward can need on one bridge.
+    """Return the maximum number of OpenFlow flows that a port forward needs on one bridge.
 
-    The limit does not count the flows for fragments and for the FTP and TFTP helpers.
+    The count excludes the flows for IP fragments and for the FTP and TFTP helpers.
     """
     targets = len(forward.to)
     shares = max(MIN_SHARES, 1 << (targets - 1).bit_length()) if targets > 1 else 1
@@ -34,7 +35,7 @@ def count_forward_flows(forward: Forward) -> int:
 
 
 def _measure_forwards(topology: Topology) -> Usage:
-    """Count the flows of all port forwards on the host that needs the most."""
+    """Count the port forwarding flows on each host, and return the highest count."""
     network_flows, forward_flows = Counter[str](), Counter[Path]()
     for name, router in topology.routers.items():
         for index, forward in enumerate(router.forwards):

@@ -1,7 +1,7 @@
-"""Observe whether the source NAT of each router has room for new connections.
+"""Monitor whether the source NAT of each router can accept new connections.
 
-Both datapaths report a conntrack zone that has reached its limit. A lack of free ports shows only in the
-connections that are dropped, and only the userspace datapath counts them (`openflow_apps/nat/app.py`).
+The kernel datapath and the userspace datapath both report a full conntrack zone. Port exhaustion is visible
+only through dropped connections. Only the userspace datapath counts those drops (`openflow_apps/nat/app.py`).
 """
 
 from __future__ import annotations
@@ -30,24 +30,28 @@ from vswitchctl.reconcile.reused_zones import bridge_by_datapath
 from vswitchctl.time_scale import scaled
 
 RETRY_INTERVAL: Final = scaled(6.0)
-"""A dropped connection counts as recent for this many seconds. A resolver tries again after 5 s
-(resolv.conf(5)), and TCP sends its first retries after 1, 2 and 4 s (RFC 6298)."""
+"""A dropped connection counts as recent for this many seconds.
+
+The period covers typical client retries. A DNS resolver retries after 5 s (resolv.conf(5)). TCP first retries
+after 1, 2 and 4 s (RFC 6298).
+"""
 
 MIN_CONNECTIONS: Final = 256
 """A router with fewer connections than this cannot have run out of NAT ports."""
 
 REMAINING_SHARE: Final = 0.9
-"""A NAT pool still counts as full while the router keeps this fraction of its peak connection count.
+"""An exhausted NAT pool counts as full until its connections fall below this fraction of the peak.
 
-The peak is measured while connections are dropped. This rule covers the pauses between the clients' retries.
+The peak is the highest connection count seen during the drops. Without this threshold, the pool would look
+healthy between the clients' retries.
 """
 
 
 class NatUsage(NamedTuple):
-    """The state of one router's NAT.
+    """The connection count and the recent packet drops of one NAT router.
 
-    `drop_age` is the number of seconds since the last drop, or None if there was no drop in the last minute.
-    `limit` is the maximum of `connections`, or 0 if there is none.
+    - `drop_age` is the seconds since the last drop, or None if nothing was dropped in the last minute.
+    - `limit` is the maximum number of connections, or 0 for no limit.
     """
 
     drop_age: float | None
@@ -60,10 +64,10 @@ class NatJudge:
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """This dictionary holds each router's peak connection count while the router drops connections.
+        """The highest connection count of each router since the router began to drop connections.
 
-        The value is 0 if the connection limit caused the drops. A comparison with the limit then shows when
-        the drops end.
+        The value is 0 if the router hit its connection limit. No peak is needed then, because the router
+        recovers when its count falls below the limit.
         """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
@@ -97,9 +101,10 @@ class NatJudge:
         )
 
     def _drops_continue(self, owner: Owner, usage: NatUsage, at_limit: bool) -> bool:
-        """Check for a recent drop, or for an older drop whose cause still exists.
+        """Return whether the router probably still drops new NAT connections.
 
-        An older drop matters because clients wait longer before each retry.
+        A recent drop is sufficient evidence. Because clients back off between retries, an older drop also
+        counts while the connection count stays near its peak.
         """
         if usage.drop_age is None:
             self._peaks.pop(owner, None)
@@ -136,8 +141,8 @@ class NatObserver:
         drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
         limits = [read_zone_limits(datapath, appctl) for datapath in bridge_by_datapath(bridges)]
-        # Open vSwitch counts the connections of a zone only if the zone has a limit. Zones have no limits if
-        # there is only one tenant, so the total of the whole table is used in that case.
+        # Open vSwitch counts the connections of a conntrack zone only if the zone has a limit.
+        # With a single tenant, zones have no limits, so use the count of the whole conntrack table.
         needs_total = drop_ages and "netdev" in bridge_by_datapath(bridges)
         total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
         for router in routers:
@@ -151,7 +156,10 @@ class NatObserver:
         return report_exhaustion(self._read_drops(names.intent, names.bridges))
 
     def _read_drops(self, intent: Intent, bridges: Iterable[str]) -> tuple[ExhaustedRouter, ...]:
-        """Return the routers without a free port. Read the bridges only if a router has source NAT."""
+        """Read the drop counters of the bridges, and return the routers that are out of NAT ports.
+
+        No counters are read if no router uses source NAT.
+        """
         names = sorted(bridges) if any(source_nat_routers(intent)) else ()
         counts = [self._sources.loop.at(name).openflow.counts(name, {NAT_OUT_DONE.id}) for name in names]
         return self._exhausted_ports(intent, counts)

@@ -13,16 +13,17 @@ from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards, 
 
 
 class Candidate(NamedTuple):
-    """A host that can become the active gateway host. `mark` identifies the host in heartbeat frames."""
+    """A host that can become the active NAT gateway. `mark` is the host's ID in heartbeat frames."""
 
     mark: int
     host: str
 
 
 class SharedRouter(NamedTuple):
-    """A NAT router that can fail over between hosts. The first live host in `order` is active.
+    """A NAT router that can fail over between hosts.
 
-    `floating` contains the floating IPs that are instead translated on the host of their interface.
+    `order` lists the hosts by priority, and the first live host performs NAT. The floating IPs in `floating`
+    are an exception. Each of them is translated on the host of its target interface.
     """
 
     name: str
@@ -52,10 +53,11 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
 
 
 def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """Return the host from which this host must copy NAT connections, or '' if there is no such host.
+    """Return the host from which this host must copy NAT connections, or '' if no copy is needed.
 
-    The first standby host copies from the active gateway host. `taken` is true if this host has just become
-    active. This host then copies from the next live host in `order`, which was active before.
+    Normally, only the first standby host copies connections, and its source is the active gateway host. If
+    this host has just become active (`taken`), its source is the previously active host. That host is the
+    next live host in the failover order.
     """
     position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
     if position is None:

@@ -22,10 +22,10 @@ from vswitchctl.pipeline.cookies import cookie, rule_number, without_rule
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_DONE
 
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
-"""The NAT metrics come from the counters of these OpenFlow tables.
+"""The OpenFlow tables whose counters provide the NAT metrics.
 
-The table nat_out_done counts the packets that found no free port. That table also counts the first packet of
-an outbound FTP or TFTP connection a second time.
+Table nat_out_done is included because it counts the packets for which no NAT port was free. As a side effect,
+the first packet of an outbound FTP or TFTP connection is counted twice.
 """
 
 DROPPED = "dropped"
@@ -36,7 +36,10 @@ _KINDS = (
     (FORWARD_RULE, "forward"),
     (FLOATING_RULE, "floating"),
 )
-"""This table lists the lowest rule number of each kind of NAT rule, in descending order."""
+"""The ranges of rule numbers that identify the kind of NAT in a flow cookie.
+
+Each entry gives the start of a range. The highest range comes first.
+"""
 
 
 class RouterCounts(NamedTuple):

@@ -65,9 +65,9 @@ class Translations(NamedTuple):
 
 
 def _control_port(connection: Connection) -> int | None:
-    """Return the port of the control connection if this is a data connection of FTP or TFTP.
+    """Return the control port of an FTP or TFTP data connection, or None for any other connection.
 
-    A data connection stays valid as long as a rule allows a control connection between its addresses.
+    A data connection stays valid while a NAT rule allows a control connection between the same two addresses.
     """
     if connection.mark >> HELPER_MARK_BIT & 1:
         for helper in HELPERS:

@@ -1,7 +1,7 @@
-"""Find the addresses that NAT routers have in their outside networks, and the uplinks that carry them.
+"""Find the outside addresses of NAT routers, and the uplinks on which to announce them.
 
-Another device on the LAN may have used an outside address before. The daemon therefore announces an address
-whenever its purpose or its uplinks change, even if the topology has no previous user of the address.
+The daemon announces an address whenever the address is reassigned or its uplinks change. New addresses are
+announced too, because another device on the LAN may have used them before.
 """
 
 from __future__ import annotations
@@ -15,16 +15,20 @@ from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 
 class Placement(NamedTuple):
-    """The purpose of an outside address, and the bridge, port and VLAN of each uplink whose link is up."""
+    """How an outside NAT address is used, and through which uplinks the address is reachable.
+
+    - `use` is 'gateway', or names the router and the target of a floating IP.
+    - `uplinks` contains (bridge, OpenFlow port, VLAN) for each uplink that is up.
+    """
 
     use: str
     uplinks: frozenset[tuple[str, int, int | None]]
 
 
 def placements(topology: Topology, ports: Mapping[tuple[str, str], int]) -> dict[Address, Placement]:
-    """Return the purpose and the uplinks of each outside address of the NAT routers.
+    """Return what each outside NAT address is assigned to, and which uplinks carry its traffic.
 
-    `ports` maps a bridge and the name of a connected node to the OpenFlow port number.
+    `ports` contains the OpenFlow port numbers, keyed by (bridge, connected node).
     """
     uplinks = {
         network: frozenset(

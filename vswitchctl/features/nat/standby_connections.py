@@ -40,8 +40,11 @@ COPY_INTERVAL = 5.0
 """NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
 
 TCP_REFRESH_INTERVAL = 60.0
-"""The copies of TCP connections are written again at this interval. The active host sends only changes, so a
-copy would otherwise expire after a day, or be lost for good when ovs-vswitchd restarts."""
+"""The standby host rewrites its copies of TCP conntrack entries at this interval, in seconds.
+
+The active host sends only changes. Without the rewrite, a copied entry would expire after a day, or be lost
+when ovs-vswitchd restarts.
+"""
 
 
 class _Copy(NamedTuple):
@@ -83,7 +86,7 @@ class NatStandby(Worker, Watcher):
         for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
             # A standby host that becomes active keeps the connections that it copied from the failed host.
-            # The copy on the next standby host may be older.
+            # The new active host does not copy from the next standby host, whose data may be older.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
@@ -92,9 +95,9 @@ class NatStandby(Worker, Watcher):
             if is_active:
                 self._copies.pop(owner, None)
                 needs_retry |= not done
-                # A host that has just started has no heartbeat from the previously active host yet. Its
-                # takeover therefore stays incomplete until it has copied the connections, unless it is the
-                # last candidate.
+                # A host that has just started has no heartbeat from the previously active host yet.
+                # A takeover is complete only after the NAT connections have been copied.
+                # The last host in the failover order does not wait, because it has no host to copy from.
                 if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
                     settled.add(owner)
             is_standby |= bool(source) and not is_active
@@ -104,7 +107,7 @@ class NatStandby(Worker, Watcher):
         return COPY_INTERVAL if is_standby else None
 
     def _list_shared_routers(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
-        """Yield each NAT router that can fail over between hosts, with its owner and conntrack zone."""
+        """Yield (router ID, conntrack zone, router) for each NAT router that can fail over."""
         intent = self._read()
         self._routers = {name: self._routers.get(name) or Latest(shared_routers) for name in intent}
         for name, stored in intent.items():
@@ -139,8 +142,8 @@ class NatStandby(Worker, Watcher):
     ) -> _Copy:
         """Fetch a router's changed connections from another host, and write them to the conntrack table.
 
-        Connections with an outside address in `without` are skipped. Raise Unreachable or NotFound if the
-        request fails, and ApplyError if the entries cannot be written.
+        `without` lists the outside addresses whose connections are not copied. Raise Unreachable or NotFound
+        if the request fails. Raise ApplyError if the entries cannot be written.
         """
         reading, changes = request_connections(
             self._peers, known.source, owner.topology, owner.entity, known.reading
@@ -182,10 +185,10 @@ def outer_address(connection: Connection) -> str:
 
 
 def create_missing_connections(table: Conntrack, zone: int, connections: Collection[Connection]) -> None:
-    """Add the missing connections to a conntrack zone, after deleting the entries that conflict with them.
+    """Add copied connections to a conntrack zone if they are missing, replacing conflicting entries.
 
-    A packet that arrives before its connection is copied creates an entry with the same addresses and ports,
-    possibly in the wrong direction.
+    A conflict arises if a packet reaches this host before its connection is copied. Conntrack then creates
+    its own entry for the same addresses and ports, possibly in the wrong direction.
     """
     lines = table.read(zone) if connections else frozenset[str]()
     wanted = find_missing_connections(connections, lines)

@@ -1,7 +1,8 @@
-"""Keeps idle UDP connections through NAT for as long as RFC 4787 requires.
+"""Extend the idle timeout of UDP connections through NAT, as RFC 4787 requires.
 
-By default, both datapaths can forget a UDP connection after 30 seconds. The longer timeout applies to all
-conntrack zones of a topology with NAT, because a VM's ACL would otherwise drop a late reply that NAT passes.
+By default, the kernel and userspace datapaths can expire a UDP connection after 30 seconds. If a topology
+uses NAT, all its conntrack zones get the longer timeout. Otherwise, a late reply would pass NAT and then be
+dropped by the VM's ACL.
 """
 
 from __future__ import annotations
@@ -19,13 +20,17 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 30.0
-"""The timeouts are checked at this interval, because a change by another program causes no event."""
+"""The seconds between checks of the UDP conntrack timeouts.
+
+Polling is necessary because the daemon is not notified if another program changes the timeouts.
+"""
 
 
 def zones_with_nat(intent: Intent, host: str) -> set[int]:
-    """Return the conntrack zones of the host's topologies that have NAT.
+    """Return the conntrack zones that need the longer UDP timeout because their topology uses NAT.
 
-    The result includes the zones of VMs on other hosts, so that a zone is ready before its VM migrates here.
+    Only topologies that involve this host count. The zones of their VMs on other hosts are included, so that
+    a zone is ready before its VM migrates here.
     """
     return {
         zone

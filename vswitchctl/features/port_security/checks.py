@@ -1,4 +1,4 @@
-"""Validate port security (anti-spoofing): warn about ineffective keys, and refuse contradictions."""
+"""Validate port security (anti-spoofing), and report ineffective or conflicting settings."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _EMPTY_PAIR = (
 
 
 def check_enforceable(subject: Subject) -> Iterator[Issue]:
-    """Warn about port security settings of endpoints that are linked to a Linux bridge.
+    """Warn that port security settings have no effect on endpoints behind a Linux bridge.
 
     These endpoints share one Open vSwitch port, and the traffic between them never passes that port.
     """
@@ -43,9 +43,10 @@ def check_enforceable(subject: Subject) -> Iterator[Issue]:
 
 
 def check_learn_limits(subject: Subject) -> Iterator[Issue]:
-    """Warn if `learn_limit` is set on an interface that may send only from its own MAC address.
+    """Warn if an interface has a MAC learning limit (`learn_limit`) that has no effect.
 
-    The switch learns no MAC addresses on such an interface.
+    If port security permits only the interface's own MAC address, the switch learns no addresses on that
+    port.
     """
     for placed in subject.interfaces:
         interface = placed.interface
@@ -98,7 +99,10 @@ def check_allowed_pairs(subject: Subject) -> Iterator[Issue]:
 
 
 def _check_group_pairs(subject: Subject, network: str, group: PortGroup, path: Path) -> Iterator[Issue]:
-    """Check a port group's `allowed` entries with the same rules as an interface's entries."""
+    """Validate the additional MAC and IP addresses that a port group permits (key `allowed`).
+
+    The rules are the same as for a single interface.
+    """
     if group.allowed and not group.port_security:
         yield Issue(path, _WITHOUT_SECURITY, "remove this key, or remove 'port_security: false'", "warning")
     for number, pair in enumerate(group.allowed):

@@ -38,10 +38,10 @@ def port_security(end: Endpoint) -> PortSecurity | None:
 def _prefixes_by_mac(
     interface: Interface, own_mac: int, own: list[Range] | None
 ) -> Mapping[int, list[Range] | None]:
-    """Map each source MAC address of an interface to the IP prefixes that are allowed with it.
+    """Map each permitted source MAC address of an interface to its permitted source IP prefixes.
 
-    The value None allows any IP address. `own` contains the interface's own IP addresses, and is None if the
-    interface declares no address.
+    A MAC address that maps to None may use any IP address. `own` lists the interface's declared IP addresses,
+    or is None if none are declared.
     """
     sources: dict[int, list[Range] | None] = {own_mac: own}
     for pair in interface.allowed:
@@ -53,10 +53,9 @@ def _prefixes_by_mac(
 
 
 def _build_allowed_source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
-    """Build the port security entry for one source MAC address.
+    """Build the port security entry that permits one source MAC address with the IP prefixes `ranges`.
 
-    `ranges` are the IP prefixes that are allowed with the MAC address. `own` are the interface's own IP
-    addresses.
+    `own` lists the IP addresses of the interface itself.
     """
     if ranges is None:
         return AllowedSource(mac, (), (), any_address=True)

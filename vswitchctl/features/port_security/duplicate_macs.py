@@ -1,9 +1,10 @@
 """Detect a second device, such as a cloned VM, that sends from the MAC address of an endpoint.
 
-The bridges record such frames in two ways. The endpoint's bridge learns the address on another port
-(`openflow_apps/switching/learning.py`). A bridge that applies port security to the second device records the
-address as refused (`openflow_apps/port_security/refused_macs.py`). All replies go to the declared endpoint,
-so the second device has no connectivity.
+The second device has no connectivity, because all replies go to the declared endpoint. A duplicate shows in
+one of two ways:
+
+- The endpoint's bridge learns the MAC address on another port (`openflow_apps/switching/learning.py`).
+- Port security blocks and records the MAC address (`openflow_apps/port_security/refused_macs.py`).
 """
 
 from __future__ import annotations
@@ -49,7 +50,10 @@ class DuplicateMac(NamedTuple):
 
 
 def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMac]:
-    """Yield the duplicate MAC addresses among the learned and refused MAC table entries in `views`."""
+    """Yield the MAC addresses of endpoints that a second device also uses.
+
+    `views` contains the MAC addresses that the bridges have learned or that port security has blocked.
+    """
 
     @cache
     def places(topology: str) -> dict[tuple[str, str], tuple[str, str]]:
@@ -65,14 +69,17 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
 
     for view in views:
         end, bridge = places(view.topology).get((view.network, view.mac), ("", ""))
-        # A learned entry proves a duplicate only on the endpoint's own bridge. Another bridge may have
-        # learned the MAC address before the endpoint was declared or moved.
+        # A learned MAC table entry proves a duplicate only on the endpoint's own bridge.
+        # Other bridges may have learned the MAC address before the endpoint was declared or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
             yield DuplicateMac(end, view, intent[view.topology].source(f"interfaces/{end}"))
 
 
 def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) -> Iterator[FindingView]:
-    """Yield a `doctor` warning for each duplicate MAC address that `others` does not already report."""
+    """Yield a warning for `vswitchctl doctor` about each duplicate MAC address.
+
+    `others` contains the existing warnings, so that no address is reported twice.
+    """
     reported_text = " ".join(finding.found for finding in others if finding.check == CHECK)
     for duplicate in duplicates:
         if duplicate.seen.mac not in reported_text:

@@ -1,4 +1,4 @@
-"""Count and limit the MAC and IP address pairs that the `allowed` lists of interfaces produce."""
+"""Limit the number of additional MAC/IP address pairs that port security must permit."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from vswitchctl.model.topology import Topology, split_end
 from vswitchctl.topology.loading.marked_data import Path
 
 MAX_ALLOWED_PAIRS = 20_000
-"""The maximum number of MAC and IP address pairs that the `allowed` lists of a topology may produce."""
+"""The maximum number of additional MAC/IP address pairs that port security permits per topology."""
 
 
 def _measure_allowed_pairs(topology: Topology) -> Usage:
-    """Count the pairs of an `allowed` MAC address and an IP address of the same interface.
+    """Count the additional MAC/IP address pairs for which port security needs flows.
 
-    Port security needs flows for each pair.
+    For example, an interface with 2 MAC addresses under `allowed` and 3 IP addresses has 6 pairs.
     """
     pairs = Counter[Path]()
     for end, interface in topology.endpoints().items():

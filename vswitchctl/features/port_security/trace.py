@@ -1,7 +1,7 @@
 """Explain why port security dropped a traced packet.
 
-The OpenFlow table that dropped the packet does not determine the reason. The table port_security checks MAC
-addresses, but also the IP address in ARP packets and neighbour advertisements (see
+One OpenFlow table can drop packets for several reasons. For example, table port_security checks MAC
+addresses, and also checks the IP address in ARP packets and neighbour advertisements (see
 `openflow_apps/port_security/app.py`).
 """
 
@@ -34,9 +34,9 @@ _DROP_REASONS = {
     "dl_dst=01:80:c2:00:00:00": "endpoint {} may not send spanning tree BPDUs",
     "nd_target=::": "endpoint {} may not send a neighbour solicitation without a target address",
 }
-"""Maps a part of a flow's match to the reason why the flow drops packets.
+"""The explanations for packet types that port security drops regardless of their source address.
 
-These flows drop a type of packet regardless of its source address.
+Each key is a match condition of the dropping flow, such as 'tp_src=67' for DHCP server packets.
 """
 
 _INNER_MACS = {"arp_sha": "ARP", "nd_sll": "neighbour discovery", "nd_tll": "neighbour discovery"}
@@ -107,7 +107,10 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
 
 
 def _is_none_of(field: str, fields: Headers, macs: Sequence[str]) -> bool:
-    """Check that the packet has `field`, and that its possibly masked value matches none of `macs`."""
+    """Return whether a header field contains a MAC address that is not in `macs`.
+
+    The field's value may have a mask. The result is False if the packet lacks the field.
+    """
     return field in fields and not any(
         compatible(
             headers_to_known_fields({"dl_src": fields[field]}), headers_to_known_fields({"dl_src": mac})

@@ -123,7 +123,7 @@ def _value_for_direction(value: BothWays | None, inbound: bool) -> str | None:
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
-    """Report the QoS and storm control settings of interfaces that their bridge cannot enforce."""
+    """Report each QoS or storm control setting that the interface's bridge cannot enforce."""
     linux_bridges, without_queues = (
         _linux_bridges_by_endpoint(subject),
         dict(find_unsupported_queues(subject.topology, may_be_kernel)),

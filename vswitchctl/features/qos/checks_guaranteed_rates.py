@@ -97,7 +97,7 @@ def _warn_unenforced(topology: Topology, senders: list[str]) -> Iterator[Issue]:
 
 
 def _warn_overcommitted_interfaces(topology: Topology, ports: list[QueuedPort]) -> Iterator[Issue]:
-    """Warn about interfaces whose `max_rate` is below the sum of their senders' guaranteed rates."""
+    """Warn if the rates guaranteed to senders add up to more than a receiver's inbound rate limit."""
     by_end = {port.end: port for port in ports}
     for profile, ends in _group_by_profile(topology, list(by_end)).items():
         worst = max((by_end[end] for end in ends), key=lambda port: port.promised / port.rate)

@@ -35,7 +35,7 @@ TAGGED_HEADER_SIZE = 18
 def port_limits(
     topology: Topology, meters: Mapping[str, int], end: str, items: Items | None = None
 ) -> PortLimits | None:
-    """Return the limits of the port that leads to an interface or an uplink, or None if it has no limits."""
+    """Return the rate limits and DSCP marking of an interface or uplink, or None if it has neither."""
     interface = topology.interface(end)
     profile = topology.qos.get(interface.qos or "") if interface is not None else None
     if end not in meters and (profile is None or profile.dscp is None):
@@ -127,10 +127,10 @@ def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> l
 def _links_to_limits(
     plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
-    """Return the ports on which each bridge floods a network's frames to other switches.
+    """Find the inter-switch ports through which flooded frames may reach a rate-limited endpoint.
 
-    The result includes a (bridge, network) pair only if the network has an endpoint with an inbound rate
-    limit on another bridge.
+    The result maps (bridge, network) to all ports that flood to other switches. A pair is included only if an
+    endpoint of that network is on another bridge and has an inbound rate limit.
     """
     if not receivers:
         return {}

@@ -31,10 +31,11 @@ DEFAULT_QUEUE = 0
 
 
 def queue_number(number: int) -> int:
-    """Return the ID of the queue that carries an interface's packets on every port.
+    """Return the QoS queue ID for the packets that an interface sends.
 
-    `number` is the zero-based index of the interface among the rate-limited interfaces. The ID is at most
-    16,384, and the kernel datapath supports 61,440 queues (dpif_netlink_queue_to_priority).
+    `number` is the interface's zero-based meter number. The queue ID is the same on every egress port. The
+    highest ID is 16,384, which is below the kernel datapath's limit of 61,440 queues
+    (dpif_netlink_queue_to_priority).
     """
     return DEFAULT_QUEUE + 1 + number
 
@@ -43,8 +44,8 @@ def queue_number(number: int) -> int:
 class _Queues:
     """The compiled QoS queues of this host.
 
-    `ports` maps (bridge, interface or uplink) to the queues of that port. `remarks` contains an error for
-    each interface or uplink that needs a queue on a datapath without queues.
+    - `ports` contains the queues of each port, keyed by (bridge, interface or uplink).
+    - `remarks` contains an error for each port whose datapath does not support the required queues.
     """
 
     ports: Mapping[tuple[str, str], QueuesSpec] = field(default_factory=dict)
@@ -93,7 +94,7 @@ def _queues(
 
 @step(host_wiring, _queues)
 def port_queues(wiring: Wiring, queues: _Queues) -> dict[PortKey, QueuesSpec]:
-    """Return the queues of each port. A VM that is not running has no port."""
+    """Return the QoS queues of each bridge port. Stopped VMs are skipped, because they have no port."""
     return {
         key: spec
         for place, spec in queues.ports.items()

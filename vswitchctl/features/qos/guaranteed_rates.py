@@ -35,9 +35,9 @@ NO_QUEUES_REMEDY = (
 class QueuedPort(NamedTuple):
     """A bridge port that has QoS queues.
 
-    `end` is the uplink or 'node:interface' that is connected to the port. `rate` is the total rate of all
-    queues in bit/s, or 0 for the link speed of the device. `guaranteed` maps each sender to its declared
-    minimum rate in bit/s.
+    - `end` names the uplink or the interface ('node:interface') on the port.
+    - `rate` is the total rate of all queues in bit/s, or 0 to use the link speed.
+    - `guaranteed` maps each sending interface to its declared minimum rate in bit/s.
     """
 
     end: str
@@ -69,9 +69,9 @@ def guaranteed_rate(topology: Topology, end: str) -> int:
 
 
 def queue_rate(topology: Topology, end: str) -> int:
-    """Return the rate limit that queues enforce towards an interface or out of an uplink.
+    """Return the egress shaping rate for the switch port of an interface or uplink.
 
-    The rate is in bit/s, and 0 means no limit.
+    The rate is in bit/s, and 0 means that no queue limits the rate.
     """
     node = topology.nodes.get(end)
     if isinstance(node, Uplink):
@@ -117,8 +117,9 @@ def queued_ports(
 ) -> Iterator[QueuedPort]:
     """Yield each port that needs QoS queues.
 
-    `on_kernel` checks whether a bridge uses the kernel datapath. `senders` contains the sending interfaces,
-    and `ports` contains the interfaces and uplinks to examine. Both arguments map a name to its bridge.
+    - `on_kernel` returns whether a bridge uses the kernel datapath.
+    - `senders` maps each sending interface to its bridge.
+    - `ports` maps each interface or uplink that may need queues to its bridge.
     """
     bridge_groups = _group_patched_bridges(topology, on_kernel)
     domains = _group_routed_networks(topology)
@@ -146,14 +147,20 @@ def queued_ports(
 
 
 def entity_of(end: str) -> str:
-    """Return the name under which plans and statuses list an interface or an uplink."""
+    """Return 'interfaces/NAME' for an interface, or 'nodes/NAME' for an uplink.
+
+    Plans and status reports use these names.
+    """
     return f"interfaces/{end}" if ":" in end else f"nodes/{end}"
 
 
 def find_unsupported_queues(
     topology: Topology, on_kernel: Callable[[Bridge], bool]
 ) -> Iterator[tuple[str, str]]:
-    """Yield (interface or uplink, bridge) for each port that needs queues on a datapath without queues."""
+    """Yield each interface or uplink that needs QoS queues but is on the userspace datapath.
+
+    Each result is a (name, bridge) pair.
+    """
     for end, bridge in attachments(topology).items() if may_have_queues(topology) else ():
         node = topology.nodes[bridge]
         if not isinstance(node, Bridge) or on_kernel(node):
@@ -163,9 +170,9 @@ def find_unsupported_queues(
 
 
 def _group_patched_bridges(topology: Topology, on_kernel: Callable[[Bridge], bool]) -> Mapping[str, str]:
-    """Group the bridges on the kernel datapath that are connected by patch ports.
+    """Group the kernel datapath bridges that are connected by patch ports.
 
-    The result maps each bridge to the representative bridge of its group.
+    Each bridge maps to the alphabetically first bridge of its group.
     """
     kernel = {name for name, node in topology.nodes.items() if isinstance(node, Bridge) and on_kernel(node)}
     places = placement(topology)
@@ -180,7 +187,10 @@ def _group_patched_bridges(topology: Topology, on_kernel: Callable[[Bridge], boo
 
 
 def _group_routed_networks(topology: Topology) -> Mapping[str, str]:
-    """Group the networks that routers connect, and map each network to its group's representative."""
+    """Group the networks that routers connect to each other.
+
+    Each network maps to the alphabetically first network of its group.
+    """
     routed = (
         (router.networks[0], network) for router in topology.routers.values() for network in router.networks
     )

@@ -33,9 +33,11 @@ def refuse_uplink_queues(
 ) -> None:
     """Raise Conflict if an uplink's queues would replace an existing qdisc or exceed the link speed.
 
-    The check changes nothing on the host. `here` is the part of the topology on this host. `qdiscs` returns
-    the kind of egress qdisc that is configured on each device. `speeds` returns the link speeds in bit/s, and
-    omits devices that report no speed.
+    The check changes nothing on the host.
+
+    - `here` is the topology, reduced to this host's nodes.
+    - `qdiscs` returns the kind of egress qdisc on each device.
+    - `speeds` returns the link speed in bit/s of each device that reports a speed.
     """
     if not may_have_queues(here):
         return

@@ -59,8 +59,7 @@ def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
     return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
 
 
-# The OpenFlow tables that limit the packet rate need no trace stage. The stage of the preceding table already
-# describes both the bit rate and the packet rate.
+# The trace shows packet rate limits together with bit rate limits, so their tables need no separate stage.
 HOOKS = TraceHooks(
     stages=(StageDefinition("switch", (STORM, UNKNOWN_STORM, QOS_FROM, QOS_TO), _limit_stages),)
 )

@@ -35,7 +35,7 @@ The direction is relative to the interface. `openflow_apps/qos/app.py` defines t
 """
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)
-"""The zero counters that are shown for a meter that is too new to be in the switch's statistics."""
+"""All-zero counters, shown for a new meter until the switch reports statistics for it."""
 
 
 def qos_views(stored: Stored) -> Iterator[QosView]:

@@ -4,13 +4,12 @@ The announcements are gratuitous ARP packets and unsolicited neighbour advertise
 neighbours would use the old MAC address until their cache entry expires. That takes 45 s on Linux and hours
 on routers.
 
-Each daemon sends the announcements to the ports of its own bridges after it has installed the flows, so no
-announcement crosses a link between bridges. `migration/arrived_vms.py` sends the announcements after a live
-migration.
+Each daemon installs its flows first, and then sends the announcements directly to its own ports. No
+announcement crosses a link between bridges. Live migrations are handled in `migration/arrived_vms.py`.
 
-The outside addresses of NAT routers are also announced when they are new, when an uplink comes up, and when
-the daemon starts. On a LAN that several hosts share, the table lan_to passes only the announcements of the
-host that serves the address.
+The outside address of a NAT router is also announced when the address is new, when an uplink comes up, and
+when the daemon starts. If several hosts share a LAN, only the host that translates the address may announce
+it. The OpenFlow table lan_to enforces this rule.
 """
 
 from __future__ import annotations
@@ -46,14 +45,17 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 MAX_RELEASED_ADDRESSES = 10_000
-"""The maximum number of released IP addresses per topology whose last MAC address is remembered."""
+"""The maximum number of removed IP addresses that the daemon remembers for each topology.
+
+If a remembered address is reused with a different MAC address, the daemon announces the change.
+"""
 
 
 @dataclass(slots=True)
 class _CachedTopology:
     """The version of a topology that was last checked for moved IP addresses.
 
-    `holders` maps each address to its owner. A released address maps to its last owner.
+    `holders` maps each IP address to the interface or gateway that uses the address, or that used it last.
     """
 
     stored: Stored
@@ -114,11 +116,12 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         return topology in self._known
 
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
-        """Yield the IP addresses that a new generation of the topology has moved.
+        """Yield the IP addresses that the latest topology change moved to another MAC address or bridge.
 
-        A topology that is new on this host yields nothing. A migration does not change the generation and
-        also yields nothing, but the VM's new location is recorded. Otherwise, a repeated announcement from
-        the old host would draw the VM's traffic back to that host.
+        Nothing is yielded for a topology that is new on this host.
+
+        Nothing is yielded for a VM migration either, but the VM's new location is recorded. Otherwise, the
+        old host could repeat an announcement and attract the VM's traffic.
         """
         cached = self._known.get(name)
         if cached is not None and _has_same_layout(cached.stored, stored):
@@ -132,7 +135,10 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         self._known[name] = _CachedTopology(stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current})
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
-        """Return the outside NAT addresses whose placement has changed since the previous call."""
+        """Return the outside NAT addresses that must be announced.
+
+        An address is included if it is new, was reassigned, or has different uplinks since the previous call.
+        """
         topology = stored.topology
         former = self._outer.pop(topology.name, {})
         if last.ovs is None or not group_routers_by_outside_network(topology):
@@ -144,7 +150,7 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
 
 def _generations(last: Pass) -> dict[str, int]:
-    """Return the generation of each topology whose flows are installed, even if some parts failed."""
+    """Return the version (generation) of each topology that is fully or partly applied on this host."""
     return {name: outcome.generation for name, outcome in last.outcomes.items() if not outcome.gone}
 
 
@@ -154,9 +160,9 @@ def _port_states(last: Pass) -> object:
 
 
 def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """Return the OpenFlow numbers of the ports that connect the host itself to shared uplinks.
+    """Return the OpenFlow ports through which the host's own traffic reaches its shared uplinks.
 
-    The keys are (bridge, endpoint) pairs, as in the result of `_ports`.
+    The port numbers are keyed by (bridge, endpoint name).
     """
     numbers = {} if last.ovs is None else last.ovs.ofports
     return {
@@ -179,6 +185,6 @@ def _has_same_layout(before: Stored, now: Stored) -> bool:
 
 
 def _ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """Return the port numbers of this daemon's bridges, by bridge and by the endpoint behind the port."""
+    """Map each (local bridge, connected endpoint) pair of a topology to its OpenFlow port number."""
     ports = link_ports(stored.topology.name, stored.topology.links, last)
     return {(bridge, endpoint): number for bridge, endpoint, number in ports}

@@ -21,7 +21,10 @@ NEXT_HOP_REMEDY = (
 
 
 def check_gateways(subject: Subject) -> Iterator[Issue]:
-    """Check that each gateway has a router and is an unused host address in a subnet of its network."""
+    """Check that each network with a gateway has a router, and that the gateway address is valid.
+
+    The address must be an unused host address in one of the network's subnets.
+    """
     for name, network in subject.topology.networks.items():
         if network.gateway and name not in subject.routers and not subject.lacks("routers"):
             yield Issue(
@@ -250,7 +253,10 @@ def _is_subnet_of(inner: AnyNetwork, outer: AnyNetwork) -> bool:
 def _check_next_hop(
     subject: Subject, router: Router, subnets: RoutedSubnets, route: RouterRoute, path: Path
 ) -> Iterator[Issue]:
-    """Check that a route's next hop is in a network of the router, and that its location is known."""
+    """Check that a route's next hop is in one of the router's networks.
+
+    The topology must also show which endpoint or uplink leads to the next hop.
+    """
     topology, via = subject.topology, ip_address(route.via)
     via_path: Path = (*path, "via")
     if via.version != ip_network(route.to).version:
@@ -323,8 +329,8 @@ def _check_next_hop_port_security(
 ) -> Iterator[Issue]:
     """Warn if port security would drop the replies that a next hop forwards.
 
-    The source addresses of these replies do not belong to the next hop, so the next hop must list them in
-    `allowed`.
+    Forwarded replies have source addresses in the route's destination prefix. The next hop's interface must
+    therefore permit that prefix in its `allowed` list.
     """
     network, _, group = end.partition("/")
     interface = (
@@ -344,12 +350,12 @@ def _check_next_hop_port_security(
 
 
 def check_router_connectivity(subject: Subject) -> Iterator[Issue]:
-    """Check that each network of a router is reachable from every bridge where packets enter the router."""
+    """Check that every bridge that routes for a router has a path to each of the router's networks."""
     for name, router in subject.topology.routers.items():
         entries = subject.wires.entries[name]
         backbone = subject.partitions.backbone
-        # Bridges that are connected without a Linux bridge form a group. Checking the alphabetically first
-        # bridge of each group is enough.
+        # Bridges that are linked with no Linux bridge between them can all reach the same networks.
+        # Check only the alphabetically first bridge in each group of linked bridges.
         bridges = {backbone[bridge]: bridge for bridge in sorted(entries, reverse=True)}
         for number, network in enumerate(router.networks):
             if network in subject.topology.networks:

@@ -1,4 +1,4 @@
-"""Place the routers, their next hops and the probes of those next hops on the bridges of this host."""
+"""Compile the routers, next hops and next-hop health probes for each bridge of this host."""
 
 from __future__ import annotations
 

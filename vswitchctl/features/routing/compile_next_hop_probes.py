@@ -22,10 +22,9 @@ from vswitchctl.topology.queries.acl_verdicts import ADDRESS_BITS
 
 
 class NextHopProbes:
-    """Collects the probes of one topology for the bridges of this host.
+    """Collects the health probes that this host's bridges send to the next hops of one topology.
 
-    `ofports` contains the OpenFlow port numbers. Each key consists of a bridge and the endpoint or switch
-    that is connected to the port.
+    `ofports` contains the OpenFlow port numbers, keyed by (bridge, connected endpoint or switch).
     """
 
     def __init__(
@@ -83,7 +82,7 @@ class NextHopProbes:
                 self._probes[probe.bridge].append(replace(probe, sources=tuple(self._sources(probe))))
 
     def _endpoints(self, network: str) -> dict[str, str]:
-        """Return the endpoint that declares each address of a network."""
+        """Map each declared IP address in a network to the name of its endpoint."""
         return {
             text.partition("/")[0]: end
             for end, interface in self._topology.endpoints().items()
@@ -92,10 +91,10 @@ class NextHopProbes:
         }
 
     def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
-        """Place a probe on the bridge of an uplink or endpoint.
+        """Yield a next-hop probe for the local bridge to which an uplink or endpoint is attached.
 
-        If the uplink or endpoint is behind a Linux bridge, place a probe on each bridge next to that Linux
-        bridge.
+        If a Linux bridge is in between, yield one probe for each local Open vSwitch bridge that is linked to
+        the Linux bridge.
         """
         paths, nodes = self._plan.paths[probe.network], self._topology.nodes
         switch = paths.attached.get(end, "")
@@ -106,9 +105,10 @@ class NextHopProbes:
                 yield replace(probe, bridge=bridge, end=end, ofport=ofport, mac=mac)
 
     def _at_virtual_ip(self, probe: NextHopProbe) -> Iterator[NextHopProbe]:
-        """Place a probe for a virtual IP on each bridge that routes to that address.
+        """Yield the probes for a next hop that is a virtual IP (VRRP).
 
-        Each of these bridges learns the MAC address of the virtual IP separately.
+        Each local bridge with a route through that next hop gets a probe, because each bridge learns the MAC
+        address separately.
         """
         for entries, router in self._routing.routers:
             if router.owner == probe.owner and any(
@@ -118,9 +118,9 @@ class NextHopProbes:
                 yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
 
     def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
-        """Return the MAC addresses that may announce the next hop's IP address.
+        """Yield the MAC addresses from which a next hop with a virtual IP may reply to a probe.
 
-        The flows for these MAC addresses receive the replies of the next hop.
+        The replies are detected through the flows that match these MAC addresses.
         """
         if probe.learned is not None:
             return

@@ -1,4 +1,4 @@
-"""Compile routers into the numeric gateways, routes and neighbour entries that the bridges need."""
+"""Compile each router into gateway addresses, routes and neighbour entries for the bridges."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from vswitchctl.topology.queries.routing import (
 from vswitchctl.topology.queries.virtual_ips import allowed_addresses, find_virtual_ip_ranges
 
 EntryBridges = frozenset[str]
-"""Bridges where packets enter the networks of a router."""
+"""The names of the bridges at which packets enter a router's networks, and which must route them."""
 
 
 class RouterPlan:
@@ -75,7 +75,7 @@ def switch_routers(
 def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
     """Return a copy of the router that enforces the given MTUs on its networks and routes.
 
-    `mtus` maps a network's tag to its MTU. Only the networks that could receive oversized packets are listed.
+    `mtus` maps VLAN tags to MTUs. It lists only the networks that could receive oversized packets.
     """
     if mtus.keys().isdisjoint({item.tag for item in router.networks} | {item.tag for item in router.routes}):
         return router
@@ -87,9 +87,10 @@ def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
 class OutsideHop(NamedTuple):
     """A next hop on a physical LAN, together with one uplink that leads to the LAN.
 
-    `mac` is the declared MAC address, or a placeholder if no route declares the address. With a placeholder,
-    `asked` is (IP version, next hop address, address of the gateway that resolves the next hop). Otherwise,
-    `asked` is None.
+    If a route declares the next hop's MAC address, `mac` is that address and `asked` is None.
+
+    Otherwise, `mac` is a placeholder, and the bridge uses ARP or neighbour discovery. `asked` then describes
+    the request as (IP version, next hop IP address, gateway IP address).
     """
 
     mac: int
@@ -99,7 +100,7 @@ class OutsideHop(NamedTuple):
 
 
 def outside_hops(topology: Topology, network: str) -> Iterator[OutsideHop]:
-    """Yield the next hops in a network that are not endpoints, once for each uplink of the network."""
+    """Yield the external next hops of a network, such as physical routers, once for each uplink."""
     seen: set[int] = set()
     routers = {name: router for name, router in topology.routers.items() if network in networks_of(router)}
     routes = [
@@ -142,7 +143,7 @@ def _declared_addresses(topology: Topology, network: str) -> frozenset[AnyAddres
 
 
 def _allowed_host_addresses(topology: Topology, network: str) -> frozenset[AnyAddress]:
-    """Return the single addresses that the network's interfaces and port groups list under `allowed`."""
+    """Return the /32 and /128 addresses in a network's port security exceptions (key `allowed`)."""
     return frozenset(
         allowed.network_address
         for name, allowed in allowed_addresses(topology)
@@ -258,8 +259,8 @@ def _compile_routes(
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
 
-    `macs` maps (network tag, IP version, address) to the MAC address of a next hop, or to 0 if the next hop
-    is a virtual IP.
+    `macs` contains the MAC addresses of the next hops, keyed by (VLAN tag, IP version, IP address). The value
+    is 0 if the next hop is a virtual IP.
     """
     for number, route in enumerate(router.routes, 1):
         network = next_hop_network(topology, router, route)

@@ -16,7 +16,10 @@ from vswitchctl.topology.queries.virtual_ips import intersect_with_subnets
 
 
 class RouterVirtualIps:
-    """The virtual IPs of one router. `found` maps each network to its ranges of virtual IPs."""
+    """The virtual IPs (VRRP) in one router's networks, and the MAC addresses that may announce them.
+
+    The argument `found` maps each network name to its virtual IP prefixes.
+    """
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class RouterVirtualIps:
             ip_range for ip_range in self.ranges if ip_range.prefix[1] == ADDRESS_BITS[ip_range.version]
         ]
         self.single = frozenset((ip_range.tag, ip_range.version, ip_range.prefix[0]) for ip_range in single)
-        """The (network tag, IP version, address) of each virtual IP that is a single address."""
+        """The virtual IPs with a /32 or /128 prefix, as (VLAN tag, IP version, address) tuples."""
 
 
 def _network_interfaces(topology: Topology, network: str) -> list[tuple[str, Interface]]:
@@ -49,8 +52,8 @@ def _network_interfaces(topology: Topology, network: str) -> list[tuple[str, Int
 
 
 def _shared_addresses(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
-    """Yield (interface, address) for each declared IP address that another interface may also use."""
-    # Group the endpoints by address range, because all NICs of a port group have the same ranges.
+    """Yield (interface, IP address) if port security lets a second interface take over the address."""
+    # All NICs of a port group permit the same IP ranges, so group the NICs to test each range only once.
     users = defaultdict[Range, set[str]](set)
     for end, interface in members:
         for pair in interface.allowed:
@@ -77,8 +80,7 @@ def _virtual_ip_ranges(
     declared = {ip_interface(text).ip for _, interface in members for text in interface.ip}
     for ip_range in ranges:
         if ip_range.prefixlen == ip_range.max_prefixlen and ip_range.network_address in declared:
-            # Skip an interface's own address. The previous loop has already yielded the address if another
-            # interface may use it too.
+            # Skip an interface's own IP address, because shared interface addresses were yielded above.
             continue
         gateway = next(gateway for subnet, gateway in subnets.items() if subnet.overlaps(ip_range))
         prefix = int(ip_range.network_address), ip_range.prefixlen
@@ -86,9 +88,9 @@ def _virtual_ip_ranges(
 
 
 def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
-    """Yield the pairs of a MAC address and a virtual IP range that each interface may send from.
+    """Yield each combination of MAC address and virtual IP prefix that an interface may send from.
 
-    An interface's own IP address is included only if another interface may also use that address.
+    An interface's own IP address counts as a virtual IP only if a second interface may take it over.
     """
     subnets, members = routed_subnets(topology.networks[network]), _network_interfaces(topology, network)
     gateway = mac_number(topology.gateway_mac(network))

@@ -11,9 +11,10 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.routing import networks_of
 
 MAX_ROUTE_COPIES = 30_000
-"""The maximum number of static route copies on one host.
+"""The maximum number of duplicated static routes on one host.
 
-Each bridge of a router needs the router's routes. The routes on the first bridge do not count as copies.
+A router's routes are installed on each of its bridges. For example, 10 routes on 3 bridges count as 20
+duplicates.
 """
 
 

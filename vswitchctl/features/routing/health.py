@@ -33,8 +33,8 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[He
 
     probes = snapshot.last_pass.desired.next_hop_probes
     replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
-    # A topology change or a migration may have moved a next hop during the probes. A missing reply on the old
-    # port is then not a fault.
+    # A topology change or a migration may have moved a next hop during the probes.
+    # Ignore a missing reply if the probe was sent to the next hop's old port.
     current = set(loop.snapshot().last_pass.desired.next_hop_probes)
     valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
     return judge_next_hops(snapshot, valid, replied, errors)
@@ -126,7 +126,7 @@ def _remedy(topology: Topology, probe: NextHopProbe, address: str) -> str:
 
 
 def _explanations(topology: Topology, probes: Sequence[NextHopProbe], host: str) -> Iterator[str]:
-    """Return the causes that would make a working next hop unreachable from this host."""
+    """Yield the IDs of faults that could explain a silent next hop, such as a failed uplink."""
     yield switch_cause(host)
     for probe in probes:
         if _is_behind_uplink(topology, probe):

@@ -28,11 +28,12 @@ class Address(NamedTuple):
 
 
 class Holder(NamedTuple):
-    """The interface or gateway that owns an IP address.
+    """The interface or gateway that has an IP address.
 
-    `end` names the interface, such as 'web1:eth0', and `switch` is its bridge. Both fields are empty for a
-    gateway, because a gateway exists on every bridge. `router` is true if the owner forwards packets. `outer`
-    is true for a gateway or NAT address in the outside network of a NAT router.
+    - `end` is the name of the interface, such as 'web1:eth0'. It is empty for a gateway.
+    - `switch` is the interface's bridge. It is empty for a gateway, which exists on every bridge.
+    - `router` is true if the interface or gateway forwards packets.
+    - `outer` is true for a gateway address or NAT address in a NAT router's outside network.
     """
 
     mac: int
@@ -43,7 +44,11 @@ class Holder(NamedTuple):
 
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
-    """Yield the gateway and NAT addresses of all outside networks, each with a label for its purpose."""
+    """Yield the gateway addresses and NAT addresses in the outside networks of NAT routers.
+
+    Each address has a label: 'gateway', 'ROUTER/TARGET' for a floating IP, or 'ROUTER/' for any other NAT
+    address.
+    """
     for network, names in group_routers_by_outside_network(topology).items():
         for gateway in routed_subnets(topology.networks[network]).values():
             yield Address(network, gateway.version, int(gateway)), "gateway"
@@ -56,7 +61,7 @@ def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
 
 
 def holders(topology: Topology) -> dict[Address, Holder]:
-    """Return the owner of each IP address that only one interface or gateway may use."""
+    """Map each IP address to the interface or gateway that has it. Shared addresses are omitted."""
     attached = wires(topology).attached
     owners: dict[Address, Holder] = {}
     for end, addresses in own_addresses(topology).items():
@@ -110,9 +115,10 @@ class AnnouncementPorts:
         self._networks: dict[str, Forwarding] = {}
 
     def of(self, network: str, holder: Holder) -> Iterator[tuple[str, list[int]]]:
-        """Yield each local bridge with the ports on which to announce an address of `holder`.
+        """Yield each local bridge with the ports on which to announce an IP address.
 
-        The port that leads to `holder` is skipped, and so is each bridge that cannot reach `holder`.
+        `holder` is the interface or gateway that has the address. The announcement is not sent back towards
+        that interface. Bridges without a path to the interface are skipped.
         """
         paths = self._networks.get(network)
         if paths is None:
@@ -125,8 +131,8 @@ class AnnouncementPorts:
                 continue
             receivers = [end for end, switch in paths.attached.items() if switch == bridge]
             if holder.outer:
-                # Announce a NAT address only on bridges with an uplink to the LAN. Other bridges cannot
-                # forward frames for the gateway's MAC address to the host that performs NAT.
+                # Announce a NAT address only on bridges with an uplink to the LAN.
+                # A bridge without an uplink cannot forward frames for the gateway's MAC to the NAT host.
                 lans = self._wires.lans.get(network)
                 if lans and lans.keys().isdisjoint(receivers):
                     continue

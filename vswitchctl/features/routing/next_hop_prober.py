@@ -35,7 +35,7 @@ def address_of(probe: NextHopProbe) -> Address:
 
 
 class _BridgeProbes:
-    """The probes of one bridge that have no reply yet. Each method may raise Unreachable."""
+    """Tracks the unanswered next-hop probes of one bridge. Each method may raise Unreachable."""
 
     def __init__(self, openflow: OpenFlowDriver, bridge: str, probes: Collection[NextHopProbe]) -> None:
         self._openflow, self._bridge = openflow, bridge
@@ -55,8 +55,8 @@ class _BridgeProbes:
     def replied(self) -> set[Address]:
         """Return the next hops that have replied since probing began, and whose MAC the bridge knows."""
         packets, cookies = self._read()
-        # A reconcile pass may replace a flow and reset its counter. A counter that has decreased but is not 0
-        # therefore also shows a new packet.
+        # A flow's packet counter is reset if the daemon replaces the flow.
+        # Any changed nonzero counter proves a new packet, even if the counter has decreased.
         counted = {key for key, count in packets.items() if count not in (0, self._packets_before.get(key))}
         return {
             address_of(probe)

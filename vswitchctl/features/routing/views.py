@@ -52,7 +52,7 @@ def _attached_networks(router: Router) -> tuple[str, ...]:
 
 
 def router_entry_fields(stored: Stored, router: str, number: int) -> dict[str, Any]:
-    """Return the fields that identify a numbered entry of a router, such as a route."""
+    """Return the API fields that routes and NAT rules have in common, such as router and tenant."""
     return {
         "topology": stored.topology.name,
         "router": router,

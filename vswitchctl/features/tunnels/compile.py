@@ -22,9 +22,9 @@ from vswitchctl.topology.graph.paths import pair
 
 
 class Tunnel(NamedTuple):
-    """A tunnel port on `bridge` that leads to the bridge `towards` on another host.
+    """A tunnel port that connects a local bridge to a bridge on another host.
 
-    `owner` is the link in the topology that declares the tunnel.
+    `towards` is the name of the remote bridge. `owner` identifies the topology link that declares the tunnel.
     """
 
     bridge: str
@@ -35,9 +35,9 @@ class Tunnel(NamedTuple):
 
 
 def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
-    """Yield each tunnel that ends on `host`, which is this host or a remote switch.
+    """Yield each tunnel that terminates on the given host or remote switch.
 
-    `here` is the part of the topology that runs on `host`.
+    `here` is the topology, reduced to the nodes on that host or switch.
     """
     places, peer_ends = placement(topology), _group_tunnel_ends(topology)
     addresses = tunnel_addresses(topology)
@@ -53,7 +53,10 @@ def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
 
 
 def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
-    """Group the tunnel endpoints by their overlay, or by the index of their point-to-point link."""
+    """Group the tunnel endpoints that connect to each other.
+
+    The key is the overlay's name for a mesh, or the link's index for a point-to-point tunnel.
+    """
     groups: defaultdict[str | int, list[TunnelEnd]] = defaultdict(list)
     for end in tunnel_ends(topology):
         groups[end.mesh or end.link].append(end)
@@ -65,9 +68,10 @@ def tunnel_ends_of(
 ) -> TunnelEnds | None:
     """Return the underlay configuration that a host's tunnels need, or None if they need nothing.
 
-    `in_userspace` contains the bridges on the userspace datapath. The kernel datapath terminates tunnels on
-    any device that has the tunnel address. Kernel tunnels therefore use the host's existing configuration if
-    the topology names no underlay device.
+    `in_userspace` names the bridges on the userspace datapath. Their tunnels always need configuration.
+
+    Kernel tunnels need configuration only if the topology names an underlay device, because the kernel
+    terminates tunnels on any device that has the tunnel address.
     """
     host = topology.hosts[name]
     userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]

@@ -37,7 +37,7 @@ def needs_bridge(ends: TunnelEnds) -> bool:
 
 
 class _UnderlayFacts(NamedTuple):
-    """The tunnel endpoints that can use their underlay device, and the state of the underlay devices."""
+    """The state of this host's underlay devices, and the tunnel endpoints to configure on them."""
 
     ends: Sequence[TunnelEnds]
     ofports: Mapping[str, int | None]
@@ -65,9 +65,9 @@ def _underlay_facts(
 
 @step(_underlay_facts, APPS)
 def underlay_state(facts: _UnderlayFacts, apps: Sequence[App]) -> DesiredState:
-    """Return the desired state of this host's underlay.
+    """Return the underlay bridges, addresses, routes and flows that this host should have.
 
-    If topologies share a resource, the first topology in alphabetical order owns the resource.
+    A resource that several topologies share is attributed to the alphabetically first topology.
     """
     desired = DesiredState(pending=facts.pending)
     by_device = attrgetter("device")
@@ -95,9 +95,11 @@ def _add_underlay_device(
 ) -> None:
     """Add the bridge, addresses and routes of an underlay device to the desired state.
 
-    The bridge gets the device's MAC address, because the kernel replies with that address when other hosts
-    resolve the tunnel address. Nothing is added if no tunnel needs a bridge and the device already had its IP
-    addresses.
+    The bridge copies the device's MAC address, because other hosts resolve the tunnel IP address to that MAC
+    address.
+
+    Nothing is added if all tunnels use the kernel datapath and their IP addresses were configured outside
+    vswitchctl.
     """
     bridge, owner = underlay_bridge(device), sharing[0].owner
     userspace_ends = [end for end in sharing if needs_bridge(end)]

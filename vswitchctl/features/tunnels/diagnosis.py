@@ -43,10 +43,10 @@ def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
 def diagnose_own_end(
     name: str, host: Host, devices: Mapping[str, Device], carrier: bool = True, userspace: bool = False
 ) -> Diagnosis | None:
-    """Return the fault of a host's own tunnel endpoint, or None.
+    """Diagnose a local cause of tunnel failure, such as a missing IP address, or return None.
 
-    `carrier` is the state of the device that has the address. `userspace` is set if the tunnels are on the
-    userspace datapath.
+    `carrier` is true if the device with the tunnel address has a carrier. `userspace` is true if the tunnels
+    use the userspace datapath.
     """
     if host.address is None or not devices:
         return None
@@ -100,9 +100,10 @@ def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosi
 def diagnose_dead_tunnel(
     own: str, peer: str, address: str, udp_port: int, device: str, echo: PingResult | None
 ) -> Diagnosis:
-    """Return the likely cause of a tunnel that BFD reports as down.
+    """Return the likely cause of a tunnel failure that BFD has detected.
 
-    `own` and `peer` are texts such as 'host hv1'. `echo` is None if the peer's address was not pinged.
+    `own` and `peer` name the local and remote side in the message, for example 'host hv1'. `echo` is the
+    result of pinging the peer, or None if no ping was sent.
     """
     through = f" through {device}" if device else ""
     if echo is not None and echo.answers:
@@ -129,7 +130,7 @@ def diagnose_dead_tunnel(
 
 
 def diagnose_mtu(own: str, peer: str, mtu: int, echo: PingResult | None) -> Diagnosis | None:
-    """Return the fault of a path that passes small pings but not full-sized pings, or None."""
+    """Report an MTU fault if small pings reach the peer but full-sized pings do not, or return None."""
     if echo is None or echo.whole or not echo.answers:
         return None
     measured = (

@@ -43,9 +43,9 @@ def _tunnel_peers(topology: Topology, host: str) -> Iterator[tuple[str, str, int
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Yield the `doctor` results for the tunnels of a host whose daemon is not running.
+    """Check a host's tunnels for `vswitchctl doctor` while the daemon is stopped.
 
-    A running daemon gets these results from its health monitor.
+    If the daemon is running, its health monitor checks the tunnels instead.
     """
     full_sized = 0
     for stored in facts.intent.values():

@@ -18,9 +18,9 @@ from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 
 
 class HostTunnels(NamedTuple):
-    """The packets that a host decapsulates as tunnel traffic.
+    """The header values by which a host recognizes the tunnel packets to decapsulate.
 
-    `inlets` are the devices through which genuine tunnel packets may reach the host's underlay.
+    `inlets` names the devices through which genuine tunnel packets may reach the host's underlay.
     """
 
     packets: tuple[TunnelPacket, ...] = ()
@@ -48,10 +48,9 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
 def tunnel_guards(
     tunnels: HostTunnels, switches: Sequence[Switch], ovs: OvsState, ofports: Mapping[PortKey, int]
 ) -> Mapping[str, TunnelGuard]:
-    """Return the forged tunnel packets that each userspace bridge of one topology must drop.
+    """Return a filter against forged tunnel packets for each userspace bridge of a topology.
 
-    A network that leads to the underlay device is exempt, because genuine tunnel packets may pass through
-    that network.
+    A network that leads to the underlay device is not filtered, because it may carry genuine tunnel packets.
     """
     if not tunnels.packets:
         return {}
@@ -61,7 +60,7 @@ def tunnel_guards(
 
 
 def _networks_of(devices: Iterable[str], switch: Switch, ofports: Mapping[PortKey, int]) -> set[int]:
-    """Return the tags of the networks that the given devices carry as ports of a bridge."""
+    """Return the VLAN tags of all networks on the bridge ports that are named in `devices`."""
     keys = (PortKey(switch.name, device) for device in devices)
     numbers = {ofports[key] for key in keys if key in ofports}
     if not numbers:

@@ -34,7 +34,10 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import TUNNEL_OVERHEAD
 
 MTU_CAUSE: Final = "underlay-mtu"
-"""All underlay MTU faults share this cause, because one misconfigured device affects many host pairs."""
+"""The root cause ID under which all underlay MTU faults are reported together.
+
+The faults are grouped because one misconfigured device affects many pairs of hosts.
+"""
 
 LATE_PEER_TIMEOUT: Final = scaled(2.0)
 """The seconds to wait for a new tunnel to come up, because the peer may apply the topology later."""
@@ -46,8 +49,9 @@ LATE_PEER_INTERVAL: Final = scaled(0.1)
 class TunnelGroup:
     """The tunnels of one topology from this host, or from a remote switch, to one peer.
 
-    `failed` holds the ports that BFD reports as down. `starting` holds the ports that have never been up. A
-    port is in both lists if it did not come up in time. `is_known` is False if the switch reported no state.
+    - `failed` lists the ports that went down according to BFD, or that did not come up in time.
+    - `starting` lists the ports that have never been up. A port can be in both lists.
+    - `is_known` is false if the switch reported no BFD state.
     """
 
     stored: Stored
@@ -68,15 +72,15 @@ class TunnelGroup:
 
     @property
     def mtu(self) -> int:
-        """Return the size of the packets that the underlay must carry, or 0 for a remote switch."""
+        """Return the underlay MTU that the tunnels need, or 0 if either side is a remote switch."""
         hosts = self.stored.topology.hosts
         ends = self.place, self.peer
         return min(hosts[end].mtu for end in ends) if all(end in hosts for end in ends) else 0
 
     def read_bfd(self, ovs: ObservedOvs | None, overdue: Collection[PortKey]) -> None:
-        """Record the BFD state of the tunnel ports.
+        """Classify the tunnel ports that BFD reports as down into failed and starting ports.
 
-        `overdue` contains the ports that the reconcile loop counts as failed.
+        A port that has never been up counts as failed only if it is listed in `overdue`.
         """
         self.is_known = ovs is not None
         down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
@@ -115,7 +119,7 @@ class TunnelObserver:
                 continue
             stored, layout = layouts[topology]
             place, peer = layout.places.get(port.bridge), layout.places.get(b if a == port.bridge else a)
-            # A bridge may be unknown, because the last reconcile pass may have used an older topology.
+            # Skip unknown bridges, because the tunnel list may come from an older version of the topology.
             if place and peer and peer in layout.addresses:
                 group = TunnelGroup(stored, layout, place, peer, spec.tunnel.port)
                 groups.setdefault((topology, place, peer), group).ports.append(port)
@@ -148,9 +152,9 @@ class TunnelObserver:
 
 
 def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]) -> bool:
-    """Return whether a failed tunnel may still be starting.
+    """Return whether it is worth waiting for a failed tunnel to come up.
 
-    Such a tunnel has never been up, but its peer replies to pings.
+    A tunnel may still be starting if it has never been up and its peer replies to pings.
     """
     return any(
         not set(group.failed).isdisjoint(group.starting)
@@ -239,7 +243,7 @@ def _blocks(ports: Sequence[PortKey], larger_than: int = 0) -> tuple[Blockage, .
 
 
 def _uplink_causes(group: TunnelGroup, place: str) -> tuple[str, ...]:
-    """Return the root cause IDs of the uplinks whose devices also carry the tunnels of a host."""
+    """Return the fault IDs of the uplinks whose failure would also break a host's tunnels."""
     host = group.stored.topology.hosts.get(place)
     underlay = None if host is None else host.underlay
     return tuple(
