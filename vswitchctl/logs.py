@@ -25,7 +25,7 @@ class TextLines(logging.Formatter):
         return escape_line(super().formatMessage(record))
 
     def format(self, record: logging.LogRecord) -> str:
-        # The text of an exception may contain a newline. The indentation keeps it from forging a record.
+        # Indent continuation lines, so that a newline in an exception's text cannot forge a log record.
         return "\n  ".join(map(escape_line, super().format(record).split("\n")))
 
 
@@ -47,7 +47,7 @@ class JsonLines(logging.Formatter):
 
 
 def about(owner: Owner) -> dict[str, str]:
-    """Return the `extra=` argument for a log message about an entity of a topology."""
+    """Return the `extra=` fields that name the topology and the object that a log message is about."""
     return {"topology": owner.topology, "entity": owner.entity}
 
 

@@ -1,4 +1,4 @@
-"""Memoize a pure function by the identity of its last arguments."""
+"""Cache a function's last result, and reuse it while the arguments are the same Python objects."""
 
 from __future__ import annotations
 
@@ -10,16 +10,20 @@ T = TypeVar("T")
 
 
 class Latest(Generic[T]):
-    """A pure function that returns its last result while the arguments are the same objects.
+    """Wraps a pure function, and reuses its last result if it is called with the same objects again.
 
-    Identity is compared, never equality, so a call costs the same however large the arguments are.
-    Arguments are positional, and must not be altered afterwards.
+    Arguments are compared with `is`, so the check is fast even for large arguments. Arguments must be
+    positional, and must not be modified after the call.
     """
 
     def __init__(
         self, function: Callable[..., T], reads: Callable[..., Iterable[object]] | None = None
     ) -> None:
-        """Wrap a function. If `reads` is given, it selects the parts of the arguments that are compared."""
+        """Wrap `function` with a cache for its last result.
+
+        The optional callback `reads` receives the arguments and returns the objects on which the result
+        depends. The cache then compares these objects instead of the arguments.
+        """
         self._function = function
         self._reads = reads
         self._known: tuple[tuple[object, ...], T] | None = None
@@ -33,11 +37,14 @@ class Latest(Generic[T]):
 
 
 class Steady(Generic[T]):
-    """Replaces an object with the previous object if both are equal, so that cached results stay valid."""
+    """Returns the previously returned object if a new value is equal to it.
+
+    An unchanged value thus keeps its identity, so caches that compare with `is` stay valid.
+    """
 
     def __init__(self) -> None:
         self._last: tuple[T, T] | None = None
-        """The last result and the last argument. A repeated argument is not compared again."""
+        """The result and the argument of the last call, kept to avoid comparing the same object twice."""
 
     def __call__(self, new: T) -> T:
         result = new if self._last is None else self._last[0]

@@ -1,4 +1,7 @@
-"""Replicate the intent database, run transactions on it, and explain connection failures."""
+"""Connect to the intent database, which is the OVSDB database that stores the topologies.
+
+This module keeps an in-memory replica, runs transactions, and explains connection failures.
+"""
 
 from __future__ import annotations
 
@@ -48,9 +51,9 @@ The client probes a silent server after one interval, and disconnects after a se
 """
 
 ENTITIES_PER_SECOND = 300
-"""A transaction's timeout grows by one second for this many entities.
+"""A transaction gets one extra second of timeout per this many objects, such as nodes and links.
 
-A transaction usually writes 3,000 entities per second.
+A transaction usually writes 3,000 objects per second.
 """
 
 TransactionCallback = Callable[[float, bool], None]
@@ -58,17 +61,16 @@ TransactionCallback = Callable[[float, bool], None]
 
 
 class IntentIdl(ReplicaIdl):
-    """The in-memory replica of the intent database, which tracks the rows that change.
+    """The in-memory replica of the topology database, which tracks the rows that change.
 
-    `touched` maps the UUID of each row that changed since the last `take_touched()` to its changed columns,
-    or to None if the row was added or deleted. `rewritten` is true if an added row has changed again.
-    `unread` is true after any change, including a replacement of the whole database, which causes no row
-    events. `without_majority` is true if a server has reported a loss of quorum since the replica was last up
-    to date.
+    If `only` names a host, the replica holds only that host's topologies. The replica must then request the
+    rows of each new topology from the server.
 
-    If `only` names a host, the replica contains only that host's topologies, and must request the rows of
-    each new topology. `half` is true until all requested rows have arrived. During that time, the replica
-    must not be used for reads, reports or writes.
+    - `half` is true while requested rows are missing. The replica must not be used during that time.
+    - `touched` maps each changed row's UUID to its changed columns. An added or deleted row maps to None.
+    - `rewritten` is true if a row was added and then changed since the last `take_touched()`.
+    - `unread` is true after any change. This includes a replaced database, which causes no row events.
+    - `without_majority` is true if a server has lost quorum since the replica was last up to date.
     """
 
     def __init__(self, remote: str, identity: Identity, only: str = "") -> None:
@@ -196,8 +198,8 @@ class IntentConnection(Client):
     def execute(self, command: IntentCommand) -> Any:
         """Run a command as one transaction, and return the command's result.
 
-        The timeout grows with the number of entities. Raises Unreachable, Conflict, ApplyError and the
-        command's own errors.
+        The timeout grows with the number of objects that the command writes or deletes. Raises Unreachable,
+        Conflict, ApplyError and the command's own errors.
         """
         started, done = time.monotonic(), False
         try:
@@ -211,10 +213,13 @@ class IntentConnection(Client):
             self.on_transaction(time.monotonic() - started, done)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
-        """Yield the callbacks that are due after the latest update of the replica.
+        """Yield the callbacks to run after the latest database update.
 
-        There are callbacks for changed tokens, deleted reports of this host, incoming VMs and changed
-        topologies.
+        Each of these events has a callback:
+        - An API token changed.
+        - A status report of this host was deleted.
+        - The list of incoming VM migrations changed.
+        - A topology changed.
         """
         report_lost, self.idl.report_lost = self.idl.report_lost, False
         if self.idl.in_step:
@@ -300,10 +305,10 @@ class IntentConnection(Client):
         )
 
     def refusal(self, txn: Any) -> VswitchctlError:
-        """Return the error for a rejected transaction that may be retried. See `Client.refusal`.
+        """Return an error that explains why the server rejected a transaction, if a retry may succeed.
 
-        Raises Forbidden if this host may not write the rows. Other permanent failures raise ApplyError or
-        InternalError.
+        If a retry cannot succeed, the error is raised instead. That error is Forbidden if this host may not
+        write the rows, and otherwise ApplyError or InternalError.
         """
         if txn.commit() != txn.ERROR:
             return ApplyError("another client changed the intent database at the same time", "try again")
@@ -334,11 +339,11 @@ class IntentConnection(Client):
 
 
 class IntentCommand:
-    """The base class for commands that change the intent database in one transaction.
+    """The base class for commands that change the topology database in one transaction.
 
-    `entities` is the number of stored or deleted entities, which extends the timeout. `row` and `revision`
-    are the UUID and revision of the topology that the command wrote. `revision` is 0 if the command wrote no
-    topology.
+    - `entities` counts the objects to write or delete. A larger count extends the timeout.
+    - `row` is the UUID of the Topology row that the command wrote.
+    - `revision` is the revision number of that row, or 0 if the command wrote no topology.
     """
 
     entities: int = 0

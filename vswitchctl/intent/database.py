@@ -1,4 +1,4 @@
-"""Access the intent database, in which all daemons share the topologies through ovsdb-server."""
+"""The client for the intent database, an OVSDB database in which the hosts share the topologies."""
 
 from __future__ import annotations
 

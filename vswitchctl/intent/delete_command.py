@@ -1,4 +1,4 @@
-"""The transaction that deletes a topology and keeps its document in the history."""
+"""The transaction that deletes a topology and keeps its last version in the change history."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ from vswitchctl.model.views.api_requests import ACTING
 
 
 class DeleteTopologyCommand(IntentCommand):
-    """Deletes a topology, and returns its last generation as the result.
+    """Deletes a topology, and returns its last version number (generation).
 
     The command deletes the Topology row, and ovsdb-server then deletes the rows that are no longer
-    referenced. The history keeps the topology's document. Raises NotFound and Conflict.
+    referenced. The change history keeps a copy of the topology. Raises NotFound and Conflict.
     """
 
     def __init__(
@@ -48,9 +48,10 @@ class DeleteTopologyCommand(IntentCommand):
         expected_generation: int | None,
         unconfirmed: bool = False,
     ) -> None:
-        """Prepare to delete a topology that has `count` entities.
+        """Prepare to delete a topology that has `count` objects, such as nodes and links.
 
-        `unconfirmed` is true if the deletion is the automatic rollback of an unconfirmed change.
+        `unconfirmed` is true if the topology is deleted because the user did not confirm its creation in
+        time.
         """
         self._replica = replica
         self._host = host

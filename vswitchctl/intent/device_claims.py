@@ -21,7 +21,10 @@ class Claims(dict[tuple[str, str], Part]):
         return cls(((row.columns["host"], row.columns["device"]), row) for row in rows)
 
     def zones(self, home: str) -> set[tuple[str, int]]:
-        """Return the reserved (host, conntrack zone) pairs. The placeholder HOME replaces the name `home`."""
+        """Return the reserved conntrack zones as (host, zone) pairs.
+
+        `home` is a topology's default host. In the result, the constant HOME stands for that host.
+        """
         return {(HOME if host == home else host, zone) for host, zone in self._of("zone")}
 
     def vnis(self) -> set[int]:
@@ -35,7 +38,10 @@ class Claims(dict[tuple[str, str], Part]):
 
 
 def check_claims(topology: Topology, home: str, others: Claims) -> None:
-    """Raise Conflict if the topology uses a resource twice, or another topology already uses it."""
+    """Raise Conflict if the topology needs a resource, such as a device name, that is already in use.
+
+    The resource may be in use in the same topology or in a different topology.
+    """
     own_claims: dict[tuple[str, str], str] = {}
     for place, resource, entity in claims(topology):
         host = place or home

@@ -1,7 +1,7 @@
-"""Store the keys that have no column of their own as JSON, in the column `extra_keys` of their row.
+"""Store topology settings that have no database column as JSON in the column `extra_keys`.
 
-A new key of the topology file therefore needs no change to the database schema. The column is an empty string
-if all these keys have their default values.
+A new setting in the topology file therefore needs no change to the database schema. The column is an empty
+string if all these settings have their default values.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from vswitchctl.intent.tables import Table
 
 @cache
 def keys_without_column(table: Table) -> dict[str, Any]:
-    """Return the keys that belong in `extra_keys`, in the form of pydantic's argument `include`.
+    """Return the names of the settings for which a table has no dedicated column.
 
-    The result also contains nested keys, such as a key of `log`, if the column of the outer key cannot hold
-    them.
+    The result can be passed to pydantic's `model_dump` as `include`. A nested setting, such as an option
+    under `log`, is included if the column of its parent cannot store it.
     """
     stored_elsewhere = {*table.constant, *table.in_parent, *(held.attribute for held in table.holds)}
     keys: dict[str, Any] = {}
@@ -37,7 +37,7 @@ def keys_without_column(table: Table) -> dict[str, Any]:
 
 
 def encode_extra_keys(table: Table, entity: BaseModel) -> str:
-    """Return the value of the column `extra_keys` for an entity."""
+    """Encode as JSON the settings of a topology object that have no dedicated database column."""
     keys = keys_without_column(table)
     if not keys:
         return ""
@@ -47,10 +47,10 @@ def encode_extra_keys(table: Table, entity: BaseModel) -> str:
 
 
 def merge_extra_keys(text: str, attributes: dict[str, Any]) -> None:
-    """Add the keys of the column `extra_keys` to the attributes that were decoded from the other columns.
+    """Decode the JSON text of the column `extra_keys`, and add its settings to `attributes`.
 
-    Unknown keys are added too, so that the model refuses them. Raises ValueError if the text is not a JSON
-    object.
+    Unknown settings are not dropped, so that validation can reject them later. Raises ValueError if the text
+    is not a JSON object.
     """
     values = json.loads(text)
     if not isinstance(values, dict):

@@ -1,8 +1,8 @@
-"""Load a full replica of the intent database on demand, and close the replica when it is idle.
+"""Load a full replica of the topology database on demand, and close the replica when it is idle.
 
 A daemon normally needs only its own host's topologies. Replicating the topologies of a thousand hosts would
-cost memory, and time at every change. The full replica is needed to list all topologies. Writes also need the
-full replica, because devices and allocated numbers must be unique across topologies.
+cost memory and slow down every change. The full replica is needed to list all topologies. Writes also need
+the full replica, because device names, VNIs and conntrack zones must not collide across topologies.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from vswitchctl.model.state.intent import Stored, Unconfirmed
 from vswitchctl.time_scale import scaled
 
 IDLE_TIMEOUT = 300.0
-"""The full replica is closed after this many seconds without a call."""
+"""The replica of the whole database is closed after it has been unused for this many seconds."""
 
 LOAD_TIMEOUT = scaled(120.0)
-"""The seconds to wait for the full replica to load. The topologies of a thousand hosts take a minute."""
+"""The timeout in seconds for loading the whole database, which takes a minute with 1,000 hosts."""
 
 
 READ_METHODS = frozenset({"read", "migrations"})
-"""The methods in this set fall back to this host's partial replica if the full replica cannot be loaded."""
+"""If the whole database cannot be loaded, these methods read only this host's topologies."""
 
 WRITE_METHODS = frozenset({"write", "write_entities"})
 """The methods in this set return only after the written topology has reached this host's own replica."""
@@ -65,7 +65,7 @@ class FullReplica:
         return self._full_replica is not None
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        """Forward all other methods of `IntentDatabase` to the full replica."""
+        """Forward calls of methods that this class does not define to the replica of the whole database."""
         if name.startswith("_"):
             raise AttributeError(name)
         replica = self._known if name in READ_METHODS else self._use_full_replica
@@ -101,8 +101,8 @@ class FullReplica:
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:
             hosts = dict(database.hosts())
-        # Report the database of this host's own replica, which may use a different server than the full
-        # replica.
+        # For this host, show the ID of the database from which the host receives its configuration.
+        # The full replica may be connected to a different server.
         if self._own.host in hosts:
             hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
         return hosts

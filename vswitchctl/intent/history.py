@@ -1,12 +1,12 @@
 """Represent the history of a topology as a chain of JSON merge patches (RFC 7396).
 
-Each older generation stores the patch that restores its document from the next generation. The size of a
-patch depends on the change and not on the size of the topology. To restore a generation, apply the patches
-backwards from the current document.
+Each old version (generation) is stored as a patch against the next newer version. The size of a patch depends
+on the change and not on the size of the topology. To restore a version, start with the current topology and
+apply the patches from newest to oldest.
 
-Patches work on a `Form`, which is a topology document as plain dictionaries. All entities, including links,
-are keyed by name, so a patch contains only the differences. JSON objects are unordered, so a patch also
-records the order of the names if merging would produce the wrong order.
+Patches work on a `Form`, which is a topology as plain dictionaries. All objects, including links, are keyed
+by name, so a patch contains only the differences. JSON objects are unordered, so a patch also records the
+order of the names if merging would produce the wrong order.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ the ordered names at that path.
 """
 
 MAX_GENERATIONS: Final = 50
-"""The maximum number of generations in the history of one topology.
+"""The maximum number of versions in the history of one topology.
 
-This limit covers some weeks of manual changes or some hours of automated changes. Moving every line of a file
-with 10,000 endpoints produces a patch of about 200 kB. A topology's history therefore uses at most about 10
-MB of a daemon's memory.
+This limit covers some weeks of manual changes or some hours of automated changes. In a file with 10,000
+endpoints, an edit that shifts all line numbers produces a patch of about 200 kB. A topology's history
+therefore uses at most about 10 MB of a daemon's memory.
 """
 
 MAX_DESTROYED_HISTORIES: Final = 20
@@ -62,16 +62,20 @@ NOUNS: Final = {
 }  # fmt: skip
 
 MAX_SOURCE_LOOKUPS: Final = 1000
-"""Above this number of changed source locations, one copy of all locations is faster than single lookups."""
+"""The maximum number of source locations (file and line) that are looked up one by one.
+
+If more locations are needed, it is faster to copy all of them into a dictionary first.
+"""
 
 MAX_SUMMARY_ITEMS: Final = 4
-"""The summary of a generation lists at most this many changes."""
+"""The one-line summary of a history entry lists at most this many changes."""
 
 
 def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
-    """Convert a topology and its source locations to plain dictionaries that can be patched.
+    """Convert a topology to plain dictionaries to which JSON patches can be applied.
 
-    Parallel links are distinguished by their order. An uplink without a LAN gets the value '' for `lan`.
+    `sources` gives the file and line of each object. Links between the same two endpoints are distinguished
+    by their order. If an uplink does not set `lan`, an empty string is stored.
     """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if topology.links:
@@ -83,9 +87,9 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
 
 
 def outline_of(topology: Topology) -> Form:
-    """Return a partial document that contains only the networks, nodes and links.
+    """Return only the networks, nodes and links of a topology, as a dictionary.
 
-    These sections are enough to summarize a topology's first generation and to build its undo patch.
+    These sections are enough to record the creation of the topology in the change history.
     """
     sections = {"networks": topology.networks, "nodes": topology.nodes, "links": topology.links}
     return {"topology": sections, "sources": {}}
@@ -94,10 +98,10 @@ def outline_of(topology: Topology) -> Form:
 def forms_of(
     change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
 ) -> tuple[Form, Form]:
-    """Return the documents before and after a change, reduced to the entries that the change affects.
+    """Return the topology before and after a change, as dictionaries of only the changed objects.
 
-    The documents also list the names of the unchanged entities in the `ordered` sections. A patch between the
-    documents can therefore restore the order of these sections.
+    `ordered` names the sections, such as 'nodes', whose order an undo must restore. For these sections, the
+    dictionaries also list the names of the unchanged objects.
     """
     return (
         _reduced_form(change, before.topology, _old_sources(change, before), ordered),
@@ -122,8 +126,8 @@ def _reduced_form(
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
         dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
-        # An unchanged entity has the same placeholder in the old and the new document, so the placeholder
-        # never appears in a patch.
+        # Placeholders record the positions of the unchanged objects.
+        # The placeholders are equal before and after the change, so they never appear in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
         form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
     return form
@@ -143,10 +147,10 @@ def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
 
 
 def _with_lan(node: Form) -> Form:
-    """Convert the stored `lan` value of an uplink to the value that the model expects.
+    """Return a node from the history with its `lan` setting converted to the current format.
 
-    Uplinks from before schema 1.21 have no `lan` key and never share a LAN. Other nodes are returned
-    unchanged.
+    Only uplink nodes are converted. An uplink that was stored before schema 1.21 has no `lan` setting, and is
+    treated as being on a separate LAN.
     """
     return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
 
@@ -228,9 +232,9 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
 
 
 def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> Patch:
-    """Adapt an undo patch to a change that only moves entities to other lines or files.
+    """Update the latest undo patch after an edit that only moved objects to different lines or files.
 
-    `former` is the patch that restores the previous generation from the stored topology `before`.
+    `former` is the existing undo patch. `before` is the stored topology before the edit.
     """
     if former["merge"].get("sources", {}) is None:
         return former
@@ -297,7 +301,11 @@ def _describe_action(section: str, names: Iterable[str], what: str) -> Iterator[
 
 
 def entity_summary(change: ChangeSet, before: Topology) -> str:
-    """Describe the change of a single ACL, group or node with its links. Return '' for any other change."""
+    """Summarize a change to a single ACL, group or node, for example 'node web3 added'.
+
+    Changed links are ignored. Return '' unless the change affects exactly one object and no top-level
+    setting.
+    """
     changed = [
         (section, name, entity)
         for section, entities in change.entities.items()

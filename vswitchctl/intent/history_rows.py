@@ -14,7 +14,7 @@ from vswitchctl.intent.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
 
 UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
-"""The history shows this summary for a generation that an older version of vswitchctl wrote."""
+"""The summary shown for a topology change that an older vswitchctl made without recording history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +32,10 @@ class StoredHistory:
     rows: Mapping[int, Any]
 
     def fits(self, generation: int) -> bool:
-        """Return whether the history ends at `generation`, where 0 means that the topology does not exist.
+        """Return whether the history is up to date with the topology's current version, `generation`.
 
-        The result is false after a write by an older version that records no history.
+        Pass 0 if the topology does not exist. A history becomes outdated if the topology is changed by an
+        older vswitchctl that records no history.
         """
         return bool(self.destroyed) if generation == 0 else self.latest == generation and not self.destroyed
 
@@ -79,10 +80,11 @@ def _to_datetime(milliseconds: int) -> datetime | None:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A change from one generation to the next, to be recorded in the topology's history.
+    """A change to a topology, to be recorded in the topology's history.
 
-    `by` is the user that made the change. `before` is the previous generation, or 0 if no readable generation
-    is stored. `back` is the patch that restores the previous document.
+    - `by` is the user that made the change.
+    - `before` is the previous version number, or 0 if no readable version is stored.
+    - `back` is the patch that undoes the change.
     """
 
     topology: str
@@ -96,12 +98,18 @@ class Step:
 
 
 def next_generation(generation: int, past: StoredHistory | None) -> int:
-    """Return the next generation number. Numbering continues after a destroy, so numbers are never reused."""
+    """Return the next version number of a topology.
+
+    If a topology is deleted and created again, the numbering continues, so numbers are not reused.
+    """
     return max(generation, past.latest if past is not None else 0) + 1
 
 
 def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Operation]:
-    """Return the operations that add a generation to the history. A concurrent write makes them fail."""
+    """Return the OVSDB operations that add a new version to a topology's history.
+
+    The operations fail if another client has changed the history in the meantime.
+    """
     now = time.time_ns() // 1_000_000
     new_generation = _insert("next", step.number, now, step.kind, step.summary, step.host, "", step.by)
     is_continuous = past is not None and past.fits(step.before)
@@ -138,9 +146,9 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
 
 
 def replace_patch_operations(past: StoredHistory, back: Patch) -> list[Operation]:
-    """Return the operations that replace the patch which restores the previous generation.
+    """Return the OVSDB operations that replace the latest undo patch in a topology's history.
 
-    The patch must be replaced if the current document changes without getting a new generation number.
+    The patch must be replaced if the stored topology changes without getting a new version number.
     """
     former = past.rows.get(past.latest - 1)
     if former is None:
@@ -157,8 +165,7 @@ def prune_history_operations(tables: Any, most: int) -> Iterable[Operation]:
     rows = [row for row in tables[HISTORY].rows.values() if row.destroyed]
     rows.sort(key=lambda row: row.destroyed)
     for row in rows[: max(0, len(rows) - most)]:
-        # The condition on `destroyed` preserves the history if the topology has been applied again in the
-        # meantime.
+        # Match on the deletion time, so that the history survives if the topology was just created again.
         where = [["_uuid", "==", _uuid(row)], ["destroyed", "==", row.destroyed]]
         yield {"op": "delete", "table": HISTORY, "where": where}
 

@@ -1,9 +1,13 @@
 """Resolve conflicts between hosts that claim the same VM, address, name or conntrack zone.
 
-The holder of a VM is the host that has locked the VM, or the host to which the VM was handed over (see
-`member_notes.py`). If the holder fails, another host claims the VM by writing a lower sequence number in
-`Member.since`. The claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it. Older versions
-write no locks. If a VM has no lock, the host with the lowest sequence number wins.
+Each VM belongs to one host, called its holder. A host becomes the holder by locking the VM in the database,
+or through a handover from the previous holder (see `member_notes.py`).
+
+If the holder fails, another host claims the VM by writing a lower sequence number in `Member.since`. The
+claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it.
+
+Older versions of vswitchctl write no locks. If a VM has no lock, the host with the lowest sequence number
+wins.
 """
 
 from __future__ import annotations
@@ -27,19 +31,20 @@ TAKEOVER_TIMEOUT = scaled(10.0)
 
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
 _NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
-"""Penalties lower the priority of a NIC report that uses another VM's values or comes from the wrong host.
+"""Penalty points decide which of two conflicting VM NICs is accepted.
 
-Reports with a lower total penalty are accepted first. If two NICs conflict, `topology/members.py` refuses the
-later NIC.
+A NIC gets points if it uses another VM's name, address or conntrack zone, or if the wrong host reports it.
+`topology/members.py` refuses the NIC with more points.
 """
 
 _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """An attempt by `host` to take over a VM because its owner, the host `holder`, seems to have failed.
+    """An attempt to take over a VM from a host that seems to have failed.
 
-    If the owner changes, the new owner gets the full timeout to dispute the takeover.
+    `host` makes the attempt, and `holder` is the host that owns the VM now. If the VM passes to a third host
+    in the meantime, the timeout for disputing the attempt starts again.
     """
 
     topology: str
@@ -50,10 +55,10 @@ class Takeover(NamedTuple):
 
 
 class TakeoverClock:
-    """Tracks when each attempt to take over a VM from a failed host takes effect.
+    """Tracks the waiting period before a host may take over a VM from a failed host.
 
-    The timeout starts when this replica first sees the attempt. `wake_after` is then called with the length
-    of the timeout in seconds. Callers must hold the connection's lock.
+    The period starts when this daemon first sees the takeover attempt. The callback `wake_after` then
+    receives the length of the period in seconds. Callers must hold the database connection's lock.
     """
 
     def __init__(self) -> None:
@@ -62,9 +67,9 @@ class TakeoverClock:
         self._previous: dict[Takeover, float] | None = None
 
     def begin_round(self) -> None:
-        """Start a new evaluation of the VM takeovers.
+        """Start a new pass over the pending attempts to take over VMs from failed hosts.
 
-        A takeover is forgotten if the previous evaluation did not pass it to `due_at`.
+        The timer of an attempt is discarded if the previous pass did not look it up with `due_at`.
         """
         self._previous, self._due = self._due, {}
 
@@ -84,10 +89,10 @@ class TakeoverClock:
 
 
 class Claims:
-    """Validates and ranks the NIC reports (Member rows) that the hosts have written for one topology.
+    """Validates the VM NICs that hosts report for one topology, and ranks them to resolve conflicts.
 
-    `hosts` contains the hosts of the topology, and is empty if any host may take part. `local_nics` contains
-    the rows of the local host in all topologies, in the form that `nic_identities` returns.
+    `hosts` lists the topology's hosts. An empty list allows every host. `local_nics` holds the local host's
+    NICs in all topologies, and is used to detect remote hosts that falsely report these NICs.
     """
 
     def __init__(
@@ -115,13 +120,13 @@ class Claims:
             self._rank_hosts(domain_rows, self.holders[domain])
         self._rank_conflicts()
         self.rows = sorted(self._penalties, key=lambda row: (self._penalties[row], row.since, row))
-        """This list contains the valid Member rows, from the highest priority to the lowest priority."""
+        """The valid reports of VM NICs, sorted so that the winner of a conflict comes first."""
 
     def members(self) -> tuple[Member, ...]:
-        """Return the Member rows to add to the topology.
+        """Return the reported VM NICs to add to the topology.
 
-        A row that lost a conflict gets a higher sequence number in `since`, so that it sorts after the
-        winning row.
+        If two NICs conflict, the loser gets a higher sequence number (`since`), so that it sorts after the
+        winner.
         """
         return tuple(
             row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
@@ -153,9 +158,10 @@ class Claims:
         return not self._hosts or host in self._hosts
 
     def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
-        """Rank the NIC reports of a VM so that the reports from its owner, the host `holder`, come first.
+        """Lower the priority of a VM's NIC reports that do not come from the host that owns the VM.
 
-        Another host may add a NIC only if the VM has migrated to that host.
+        `holder` is the host that owns the VM. A different host may add a NIC only after the VM has migrated
+        there.
         """
         held = {row.mac: row for row in rows if row.host == holder}
         for row in rows:
@@ -186,7 +192,10 @@ class Claims:
         return hosts
 
     def _rank_conflicts(self) -> None:
-        """Lower the priority of each NIC whose address, name or zone another VM has locked and still uses."""
+        """Lower the priority of each NIC that uses the address, name or conntrack zone of another VM.
+
+        The priority is lowered only if that VM has reserved the value and still uses it.
+        """
         users = defaultdict[str, list[Member]](list)
         for row in self._penalties if self._notes.locks else ():
             if row.host == self.holders[row.domain]:
@@ -230,9 +239,10 @@ def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
 
 
 def _impersonation_error(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
-    """Return the reason to refuse another host's row that names a local NIC, or '' to accept the row.
+    """Return an error message if a remote host falsely reports a NIC of a local VM, or else ''.
 
-    The row is refused if it names the NIC in another topology, or spells the domain differently.
+    A report is false if it puts the NIC in a different topology than the local host does, or spells the
+    libvirt domain differently.
     """
     local = local_nics.get((row.domain.lower(), row.mac), row)
     if local.host == row.host or (local.topology, local.domain) == (row.topology, row.domain):

@@ -1,6 +1,7 @@
-"""Compute the records with which a host locks its VMs, hands them over and disputes takeovers.
+"""Compute the database records that say which host owns a VM.
 
-`member_notes.py` describes how these records are stored in table Member.
+A host writes these records to reserve a VM, to hand the VM over, or to stop another host from taking the VM
+over. `member_notes.py` describes how the records are stored.
 """
 
 from __future__ import annotations
@@ -14,10 +15,11 @@ from vswitchctl.intent.member_notes import LOCK, Note, Notes, dispute_note, hand
 
 @dataclass(frozen=True, slots=True)
 class OwnNotes:
-    """Computes the VM ownership records (notes) that one host should write for one topology.
+    """Computes the VM ownership records that one host should write for one topology.
 
-    `claims` ranks the NIC reports as they will be after this host's transaction. `places` maps each libvirt
-    domain to its current host in the topology. `running` contains the domains that are active on this host.
+    - `claims` holds the VM NICs that all hosts report, including this host's pending changes.
+    - `places` maps each libvirt domain to its current host in the topology.
+    - `running` lists the libvirt domains that are active on this host.
     """
 
     host: str
@@ -28,14 +30,14 @@ class OwnNotes:
     running: Collection[str]
 
     def desired(self) -> set[Note]:
-        """Return the locks, handovers and disputes that this host should have in the database."""
+        """Return all VM ownership records that this host should have in the database."""
         handovers = {note.domain: note for note in self._handovers()}
         return {*handovers.values(), *self._locks(handovers), *self._disputes()}
 
     def _handovers(self) -> Iterator[Note]:
-        """Yield a handover record for each VM that this host owned and no longer reports.
+        """Yield a record that names the next host of each VM that has left this host.
 
-        The host keeps its locks, because any other host could acquire a lock as soon as it is released.
+        This host keeps its database locks on the VM, because any host could acquire a released lock.
         """
         for domain, rows in self.claims.by_domain.items():
             chain, hosts = self.notes.chain(domain), {row.host for row in rows}
@@ -51,10 +53,10 @@ class OwnNotes:
                 )
 
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
-        """Return the locks that this host should hold on VMs and their names, addresses and zones.
+        """Return the locks that reserve this host's VMs and their names, addresses and conntrack zones.
 
-        The host keeps a lock while the VM still uses the locked value. The host adds a lock if one of its
-        NICs is the first user of a value.
+        An existing lock is kept while the VM still uses the reserved value. If several NICs use a value, only
+        the NIC with the highest priority can get a new lock.
         """
         retained_locks, new_locks, seen = dict[str, Note](), dict[str, Note](), set[str]()
         for row in self.claims.rows:
@@ -70,9 +72,10 @@ class OwnNotes:
         return (new_locks | retained_locks).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Yield a dispute for each attempt to take over a VM that this host owns or runs.
+        """Yield records that reject attempts by other hosts to take over this host's VMs.
 
-        The destination host of a migration thus disputes takeovers even before it owns the VM.
+        A VM is protected if this host owns it or runs it. The destination host of a migration can therefore
+        protect the VM before the ownership is transferred.
         """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)

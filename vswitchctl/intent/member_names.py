@@ -1,8 +1,8 @@
-"""Rank the VMs that share a name in a network. The reference NETWORK/DOMAIN matches the first VM.
+"""Decide which VM a name refers to if several VMs in a network have the same name.
 
-The order is stored in `Member.name_rank`, so it is the same on all hosts and survives a restart. The order
-depends neither on clocks nor on the age of a VM. A renamed VM ranks after the VMs that already have its new
-name.
+The VMs are ranked, and a reference of the form NETWORK/DOMAIN means the first VM. The rank is stored in
+`Member.name_rank`, so it is the same on all hosts and survives a restart. The rank depends neither on clocks
+nor on the age of a VM. A renamed VM ranks after the VMs that already have its new name.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from typing import Final
 from vswitchctl.model.state.members import JoiningNic, Member
 
 MAX_NAME_RANK: Final = 1 << 62
-"""Ranks from other hosts are capped at this value, because a host can write any 64-bit integer."""
+"""The upper limit for the rank that orders VMs with the same name.
+
+The limit prevents an overflow, because a remote host can write any 64-bit integer as a rank.
+"""
 
 
 def _name_of(nic: JoiningNic) -> tuple[str, str]:
@@ -22,15 +25,16 @@ def _name_of(nic: JoiningNic) -> tuple[str, str]:
 
 
 class NameRanks:
-    """Ranks the VMs that share a name, for the NIC reports that one host writes in one topology."""
+    """Ranks the VMs that have the same name in a network, so that the name refers to only one VM."""
 
     def __init__(
         self, host: str, reported: Collection[Member], known: Iterable[Member], nics: Iterable[JoiningNic]
     ) -> None:
-        """Read the existing ranks.
+        """Load the stored order of the VMs that have the same name.
 
-        `reported` contains the rows of all hosts in order of precedence. `known` contains former rows of this
-        host's NICs. `nics` contains the NICs that this host reports now.
+        - `reported` holds the NIC records of all hosts, with the highest priority first.
+        - `known` holds earlier records of this host's NICs.
+        - `nics` holds this host's current NICs.
         """
         current = {(nic.domain, _name_of(nic)) for nic in nics}
         self._ranks = defaultdict[tuple[str, str], dict[str, int]](dict)
@@ -54,8 +58,8 @@ class NameRanks:
         if own_rank is None:
             own_rank = min(max(other_ranks, default=-1), MAX_NAME_RANK) + 1
         elif all(rank > own_rank for rank in other_ranks):
-            # The first VM takes rank 0, because no host can write a lower rank. If two VMs have the same
-            # rank, the database locks decide which VM gets the name.
+            # Give rank 0 to the first VM with this name, so that no host can write a lower rank.
+            # If two VMs have the same rank, the database locks decide which VM gets the name.
             own_rank = 0
         ranks[nic.domain] = own_rank
         return own_rank

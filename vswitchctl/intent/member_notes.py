@@ -1,15 +1,16 @@
 """Record which host owns each VM that joined a network through libvirt.
 
-The records are called notes, and are stored as rows of table Member. A note is a lock, a handover or a
-dispute.
+The records are called notes, and are stored in table Member. There are three kinds:
+- A lock reserves a value, such as an IP address, for a VM.
+- A handover passes a VM to another host.
+- A dispute rejects another host's attempt to take over a VM.
 
-A host can write anything into its own rows, so no column proves which of two rows came first. A row's UUID
-can prove the order, because ovsdb-server refuses to insert a UUID that already exists (ovsdb-server(7),
-section 5.2.1). RBAC prevents other hosts from deleting the row. A lock is therefore a row whose UUID is a
-hash of the locked value.
+A host can write anything into its own rows, so no column proves which host reserved a value first. The row
+UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
+(ovsdb-server(7), section 5.2.1), and RBAC prevents other hosts from deleting the first row.
 
-The column `network` of a note is empty. Older versions ignore such rows, so notes need no change of the
-schema.
+The column `network` of a note is empty. Older versions of vswitchctl ignore rows without a network, so notes
+need no change of the schema.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
 
 LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
-"""The kinds of VM ownership records. A lock is void unless its UUID is the hash of the locked value."""
+"""The kinds of database records that say which host owns a VM.
+
+VOID marks an invalid lock, whose row UUID is not the hash of the locked value.
+"""
 
 VM, MAC, ADDRESS, NAME, ZONE = "vm", "mac", "address", "name", "zone"
 """The kinds of values that a host can lock. The name of each lock begins with one of these words."""
@@ -34,10 +38,12 @@ _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 
 
 class Note(NamedTuple):
-    """A record that `host` has written about the ownership of the VM with the UUID `domain`.
+    """A database record that `host` has written about the ownership of a VM.
 
-    A lock reserves the value `subject` for the VM. A handover passes the VM on to `other_host`. A dispute
-    states that `host` is still running, although `other_host` claims the VM as if `host` had failed.
+    `domain` is the UUID of the VM. There are three kinds of records:
+    - A lock reserves the value `subject`, such as an IP address, for the VM.
+    - A handover passes the VM to `other_host`.
+    - A dispute states that `host` has not failed, so `other_host` must not take over the VM.
     """
 
     host: str
@@ -48,7 +54,7 @@ class Note(NamedTuple):
     other_host: str = ""
 
     def insertion(self) -> Operation:
-        """Return the OVSDB operation that inserts this note into table Member."""
+        """Return the OVSDB operation that inserts this VM ownership record."""
         row = {
             "host": self.host, "topology": self.topology, "problem": self.kind, "name": self.domain,
             "domain": f"{self.topology} {self.subject}", "portgroup": self.other_host,
@@ -57,7 +63,7 @@ class Note(NamedTuple):
         return {"op": "insert", "table": MEMBER, "row": row, **row_id}
 
     def deletion(self) -> Operation:
-        """Return the OVSDB operation that deletes this note from table Member."""
+        """Return the OVSDB operation that deletes this VM ownership record."""
         columns = {"host": self.host, "domain": f"{self.topology} {self.subject}", "network": ""}
         return {
             "op": "delete",
@@ -80,7 +86,11 @@ def dispute_note(host: str, topology: str, domain: str, claimant: str, since: in
 
 
 def lock_subjects(member: Member) -> Iterator[str]:
-    """Yield the names of the locks on a NIC's VM, VM name, MAC address, conntrack zone and IP addresses."""
+    """Yield the names of the database locks that a VM NIC needs.
+
+    There is one lock each for the VM's UUID, the VM's name, the MAC address, the conntrack zone and every IP
+    address.
+    """
     yield f"{VM} {member.domain}"
     yield f"{NAME} {member.name}"
     yield f"{MAC} {member.mac}"
@@ -90,7 +100,7 @@ def lock_subjects(member: Member) -> Iterator[str]:
 
 
 class Notes:
-    """The locks, handovers and disputes that all hosts have written for the VMs of one topology."""
+    """The database records that say which host owns each VM of one topology."""
 
     def __init__(self, notes: Iterable[Note] = ()) -> None:
         self.all = frozenset(notes)
@@ -100,9 +110,9 @@ class Notes:
         }
 
     def chain(self, domain: str) -> list[str]:
-        """Return the successive owners of a VM, from the host that locked the VM to the current owner.
+        """Return the hosts that have owned a VM, from the first host to the current host.
 
-        The list is empty if no host has locked the VM.
+        The list is empty if no host has locked the VM in the database.
         """
         lock = self.locks.get(f"{VM} {domain}")
         hosts = [] if lock is None else [lock.host]

@@ -56,9 +56,10 @@ MAX_SINCE = 1 << 62
 
 
 def guard_unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
-    """Yield an operation that fails the transaction if the Member rows of a topology have changed.
+    """Yield an OVSDB operation that aborts the transaction if a topology's VM NICs have changed.
 
-    The operation detects a NIC that joined or left, and a NIC whose address or VM name changed.
+    The operation checks the NICs in table Member. It detects added and removed NICs, changed addresses and
+    renamed VMs.
     """
     columns = ["mac", "ip", "name", "exact_name"]
     rows = [{name: getattr(row, name) for name in columns} for row in read_members(tables).get(topology, ())]
@@ -75,10 +76,10 @@ def member_addresses(tables: Any, topology: str) -> Taken:
 
 
 class MembersCommand(IntentCommand):
-    """Replaces this host's NIC reports and VM ownership records in table Member.
+    """Replaces the database rows that list this host's VM NICs and the VMs that this host owns.
 
-    A NIC keeps its addresses and numbers, even if another host allocated them. If `only_locks` is set, the
-    command writes no new locks except the locks in that set.
+    A NIC keeps its IP addresses, conntrack zone and meter ID, even if another host allocated them. Set
+    `only_locks` to restrict which new database locks the command acquires.
     """
 
     def __init__(
@@ -90,11 +91,11 @@ class MembersCommand(IntentCommand):
         lost: Collection[Key],
         running: Collection[str] = (),
     ) -> None:
-        """Create the command.
+        """Prepare to record this host's VM NICs in the database.
 
-        `known` contains former reports, which are used for NICs that have no report now. `lost` contains the
-        NICs whose former host has failed. `running` contains the UUIDs of the domains that are active on this
-        host.
+        - `known` holds earlier NIC records, which are reused if a NIC is missing from the database.
+        - `lost` lists the NICs whose previous host has failed.
+        - `running` lists the UUIDs of the libvirt domains that are active on this host.
         """
         self._replica = replica
         self._host = host
@@ -118,8 +119,8 @@ class MembersCommand(IntentCommand):
         own, desired = self._own(), self._desired(notes)
         outdated = [member for key, member in own.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if own.get(key) != member]
-        # Use raw OVSDB operations, because the ovs library would send changes to Row objects before the
-        # `wait` operations that detect concurrent writes.
+        # The `wait` operations that detect concurrent writes must come first in the transaction.
+        # The ovs library would send changes to Row objects first, so use raw OVSDB operations.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
             for guard in [revision_guard(part)] if part is not None else []:
@@ -183,9 +184,9 @@ class MembersCommand(IntentCommand):
         return Claims(rows, notes, stored.hosts, self._replica.takeovers)
 
     def _desired_notes(self, desired: Mapping[Key, Member], notes: Mapping[str, Notes]) -> set[Note]:
-        """Return the locks, handovers and disputes that this host needs for the `desired` NIC reports.
+        """Return the VM ownership records that this host must write for the NICs in `desired`.
 
-        A topology with a single host needs no such records.
+        A topology with a single host needs no ownership records.
         """
         reported, wanted = read_members(self._replica.tables), set[Note]()
         for name, stored in self._replica.intent().items():
@@ -200,10 +201,10 @@ class MembersCommand(IntentCommand):
 
 
 def write_members(command: MembersCommand, execute: Callable[[MembersCommand], object]) -> None:
-    """Write a host's NIC reports and their locks, in one transaction if possible.
+    """Write a host's VM NICs to the database, with the locks that reserve their names and addresses.
 
-    If that transaction fails, the reports are written first and the locks afterwards. A lock that another
-    host has just acquired must not keep unrelated NICs out of their networks.
+    One transaction is tried first. If it fails, the NICs and the locks are written separately. A conflict
+    over one lock then cannot keep unrelated NICs out of their networks.
     """
     try:
         execute(command)
@@ -229,7 +230,11 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
 
 
 def _takeover_row(row: Member, claims: Claims, notes: Notes) -> Member:
-    """Return the row with a sequence number (`since`) low enough to take the VM over from its failed host."""
+    """Return a copy of a NIC record that claims the VM from its failed host.
+
+    The copy has a lower sequence number (`since`) than the failed host's record, because the lower number
+    wins.
+    """
     holder = claims.holders.get(row.domain, row.host)
     if holder == row.host:
         return row
@@ -249,11 +254,11 @@ def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> s
 
 
 def _candidate_zones(topology: str) -> Iterator[int]:
-    """Yield all conntrack zones, starting at a zone that is derived from the topology's name.
+    """Yield all conntrack zones in the order in which they are tried for a new NIC.
 
-    Different starting points make collisions unlikely, although a host cannot see the zones of topologies on
-    other hosts. The starting point is in the upper half of the range, because declared interfaces use the
-    lowest zones.
+    A host cannot see the zones of topologies on other hosts. To make collisions unlikely, the first zone is
+    derived from a hash of the topology's name. That zone is in the upper half of the range, because
+    interfaces from topology files use the lowest zones.
     """
     digest = hashlib.blake2b(topology.encode(), digest_size=2).digest()
     start = LAST_ZONE - int.from_bytes(digest, "big") // 2
@@ -262,7 +267,10 @@ def _candidate_zones(topology: str) -> Iterator[int]:
 
 
 class _MemberRowBuilder:
-    """Builds this host's Member rows for one topology, with unique addresses and numbers for each NIC."""
+    """Builds the database rows for this host's VM NICs in one topology.
+
+    Each NIC gets its own IP addresses, conntrack zone and meter ID.
+    """
 
     def __init__(
         self,
@@ -273,16 +281,16 @@ class _MemberRowBuilder:
         nics: Collection[JoiningNic],
         zones: set[int],
     ) -> None:
-        """Prepare to allocate values for this host's NICs.
+        """Prepare to allocate IP addresses, conntrack zones and meter IDs for this host's NICs.
 
-        `zones` contains all conntrack zones that are in use, and the zones of new members are added to it.
-        `reported` contains the rows in order of precedence.
+        `zones` is the set of conntrack zones in use. Newly allocated zones are added to that set. `reported`
+        holds the NIC records of all hosts, with the highest priority first.
         """
         self._host = host
         self._topology = stored.declared
         local_nics = {(nic.domain, nic.mac) for nic in nics}
-        # Ignore this host's rows for NICs that no longer exist. The same transaction deletes these rows, so
-        # their addresses and numbers are free.
+        # Ignore this host's rows for NICs that no longer exist, because this transaction deletes them.
+        # The IP addresses and meter IDs of the removed NICs can be reused.
         self._reported = [
             member for member in reported if member.host != host or (member.domain, member.mac) in local_nics
         ]
@@ -307,7 +315,10 @@ class _MemberRowBuilder:
                 self._locked_addresses[network].append(address)
 
     def row(self, nic: JoiningNic) -> Member:
-        """Build the row of a NIC, reusing the addresses and numbers that it had earlier on any host."""
+        """Build the database row of a NIC.
+
+        If the NIC was on any host before, it keeps its IP addresses, conntrack zone and meter ID.
+        """
         former_rows = self._former[nic.domain, nic.mac]
         own_row = next(
             (member for member in former_rows if member.host == self._host and member in self._reported), None

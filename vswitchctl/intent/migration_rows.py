@@ -14,8 +14,8 @@ from vswitchctl.model.views.migrations import Departure, MigrationView
 class MigrationRows(NamedTuple):
     """A snapshot of the database rows that record live migrations.
 
-    `came` contains a (host, migration ID, JSON record) tuple for each report of a destination host. `left`
-    contains the reports of the source hosts, keyed by (host, handover ID).
+    - `came` holds the reports of the destination hosts, as (host, migration ID, JSON record).
+    - `left` holds the reports of the source hosts, keyed by (host, handover ID).
     """
 
     came: tuple[tuple[str, str, str], ...]
@@ -51,8 +51,8 @@ class MigrationRows(NamedTuple):
                 record = MigrationView.model_validate_json(text)
             except ValidationError:
                 continue
-            # Take the ID and the host from the row's columns instead of the JSON record. Only the host that
-            # the row names can have written the row.
+            # Take the migration ID and the host from the row's columns instead of the JSON record.
+            # The column `host` can be trusted, because each host can write only its own rows.
             yield record.model_copy(update={"id": migration_id, "to_host": host})
 
     def _told(self, record: MigrationView) -> MigrationView:

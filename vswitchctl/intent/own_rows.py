@@ -16,16 +16,16 @@ from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 
 
 class LocalHandovers(NamedTuple):
-    """The VMs that this host has handed over to other hosts, including handovers not yet in the database."""
+    """The VMs that have migrated away from this host, including moves not yet in the database."""
 
     host: str
     moves: frozenset[Move]
 
 
 def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[Move, ...]]:
-    """Return the VM handovers that hosts have reported for live migrations, by topology name.
+    """Return the records of VMs that have migrated to another host, grouped by topology name.
 
-    If `own` is given, its handovers replace the stored rows of `own.host`.
+    `own` can supply the local host's latest records, which are then used instead of its database rows.
     """
     by_topology = defaultdict[str, list[Move]](list)
     stored = map(_decode_move, tables[MOVE].rows.values())
@@ -35,7 +35,7 @@ def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[
 
 
 def read_arrivals(tables: Any) -> tuple[Arrival, ...]:
-    """Return the migrating VMs that have a port on their destination host but are not handed over yet."""
+    """Return the migrating VMs that have a port on the destination host but do not run there yet."""
     rows = tables[ARRIVAL].rows.values()
     return tuple(sorted(Arrival(*(getattr(row, column) for column in Arrival._fields)) for row in rows))
 

@@ -15,7 +15,7 @@ _KEY: Final = "portgroups"
 
 
 def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
-    """Add the settings of the port groups to the encoded columns of the network."""
+    """Add the DHCP settings of a network's port groups to the JSON in the network's column `dhcp`."""
     settings = {
         name: group.dhcp.model_dump(mode="json", exclude_defaults=True)
         for name, group in network.portgroups.items()
@@ -26,10 +26,10 @@ def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
 
 
 def unpack_group_settings(attributes: dict[str, Any]) -> None:
-    """Move the settings from the decoded attribute `dhcp` of a network to the network's port groups."""
+    """Give each port group its DHCP settings, which the database stores in the network's row."""
     settings = attributes["dhcp"].pop(_KEY, {}) if isinstance(attributes["dhcp"], dict) else {}
-    # A cached port group can have outdated DHCP settings, because the settings are stored in the network's
-    # row and not in the port group's row.
+    # The DHCP settings of a port group are stored in the network's row.
+    # A cached port group can therefore be outdated although its own row has not changed.
     attributes["portgroups"] = {
         name: {**dict(group), "dhcp": settings.get(name)} if name in settings or group.dhcp else group
         for name, group in attributes["portgroups"].items()

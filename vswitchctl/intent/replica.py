@@ -38,8 +38,9 @@ ChangedRows = Mapping[UUID, set[str] | None]
 class _Entry:
     """The cache entry of one topology.
 
-    `part` is the tree of rows, and `places` gives each row's location in that tree. `stored` is the topology
-    model, which is decoded on first use.
+    - `part` holds the topology's database rows as a tree.
+    - `places` maps each row's UUID to its location in the tree.
+    - `stored` is the topology object, which is decoded from the rows on first use.
     """
 
     part: Part
@@ -53,7 +54,7 @@ class _Entry:
 
 
 class Replica:
-    """Provides the replicated rows as topologies, and decodes only the rows that have changed."""
+    """A cache of the topologies in the database. After an update, only changed rows are decoded."""
 
     def __init__(self, idl: IntentIdl, host: str = "") -> None:
         self._idl = idl
@@ -71,17 +72,18 @@ class Replica:
         self._complete = dict[UUID, int]()
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
-        """Record that this daemon has written a revision of a topology.
+        """Track whether a topology's rows have all current columns after a write by this daemon.
 
-        `whole` is true if the daemon wrote the complete topology instead of a single entity.
+        `whole` is true if the daemon wrote the entire topology, which fills all columns. After a partial
+        write, the rows count as complete only if the previous revision was complete.
         """
         if topology is not None and (whole or self._complete.get(topology) == revision - 1):
             self._complete[topology] = revision
 
     def is_complete(self, part: Part) -> bool:
-        """Return whether a topology's rows are known to have every column that this version writes.
+        """Return whether all database columns of a topology are known to be filled in.
 
-        Rows that an older version wrote may lack some columns.
+        An older version of vswitchctl may have left newer columns empty.
         """
         return part.row is not None and self._complete.get(part.row) == part.columns["revision"]
 
@@ -90,8 +92,8 @@ class Replica:
 
         This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        # In another thread, `_refresh_entries` clears the cache `_intent` before it resets the flag `unread`.
-        # This method must therefore read the flag first.
+        # Read the `unread` flag before the cache, to avoid a race with `_refresh_entries`.
+        # `_refresh_entries` clears the cache first and resets the `unread` flag afterwards.
         return None if self._idl.unread else self._intent
 
     def intent(self) -> Mapping[str, Stored]:
@@ -130,7 +132,10 @@ class Replica:
             yield name, entry, entry.claimed(joined, self._refused_claims.get(name, ()))
 
     def _decide_claims(self, entries: Iterable[_Entry]) -> None:
-        """Resolve the conflicts between the NIC reports of all hosts. Raises InvalidTopology."""
+        """Decide which host wins if several hosts report the same VM, name or address.
+
+        Raises InvalidTopology.
+        """
         tables = self._idl.tables
         rows, notes, handovers = read_members(tables), read_notes(tables), moves(tables, self.handed)
         local = nic_identities(
@@ -150,22 +155,24 @@ class Replica:
             )
             for name in rows.keys() & hosts.keys()
         }
-        # Reuse the previous tuple if a topology's Member rows are unchanged. The topology then remains the
-        # same object and is not compiled again.
+        # Reuse the previous tuple if a topology's VM NICs are unchanged, to avoid recompiling the topology.
         self._members = _reuse_unchanged(self._members, {name: claims[name].members() for name in claims})
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
         self._claims_outdated, self._claims_were_read = False, True
 
     def hand_over(self, handed: LocalHandovers) -> bool:
-        """Apply this host's VM handovers before they reach the database, and return whether they changed."""
+        """Record locally which VMs have migrated away from this host, without waiting for the database.
+
+        Return whether the records differ from the previous call.
+        """
         if handed == self.handed:
             return False
         self.handed, self._idl.unread = handed, True
         return True
 
     def expect(self, part: Part) -> None:
-        """Remember the rows of a new topology before the write, to avoid decoding them afterwards."""
+        """Cache the rows of a topology that is about to be created, so they need not be read back."""
         self._expected = part
 
     def part(self, name: str) -> Part | None:
@@ -235,9 +242,9 @@ class Replica:
         return self._entries
 
     def _entry_from_own_write(self, row: Any) -> _Entry | None:
-        """Build a cache entry from the rows that this daemon has just written for a new topology.
+        """Build the cache entry of a topology that this daemon has just created, without reading it back.
 
-        Return None if `row` belongs to another topology or has changed since the write.
+        Return None if `row` is not the Topology row that the daemon wrote, or if the row has changed since.
         """
         part = self._expected
         if part is None or (part.row, part.columns["revision"]) != (row.uuid, row.revision):
@@ -257,7 +264,7 @@ _Value = TypeVar("_Value")
 
 
 def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
-    """Return a copy of the mapping `now` that reuses the objects in `before` for unchanged values."""
+    """Return a copy of `now` in which each unchanged value is the identical object from `before`."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
 
@@ -274,9 +281,11 @@ def _with_runtime_state(
 
 
 class RowLocation(NamedTuple):
-    """The location of a row in the tree of a topology's rows.
+    """The location of a database row in the tree that a topology's rows form.
 
-    The parent row `above` refers to the row in `column` under `key`. For the root row, `above` is None.
+    - `above` is the UUID of the parent row, or None for the root.
+    - `column` is the parent's column that refers to the row.
+    - `key` identifies the row within that column.
     """
 
     above: UUID | None
@@ -320,9 +329,10 @@ def _refresh_entry(entry: _Entry, tables: Any, uuid: UUID, touched: ChangedRows)
 
 @dataclass(slots=True)
 class _RowRefresher:
-    """Reads the changed rows of a cached topology again.
+    """Updates a cached topology by reading only its changed database rows again.
 
-    `stale[row][column]` contains the keys of the child rows that have changed or have changed descendants.
+    A topology's rows form a tree. `stale` marks the branches that lead to changed rows, so that unchanged
+    branches can be skipped.
     """
 
     tables: Any
@@ -344,7 +354,7 @@ class _RowRefresher:
         return part.renewed(columns, parts)
 
     def _refresh_children(self, part: Part, column: str, table: Table, keys: set[Key]) -> dict[Key, Part]:
-        """Read the changed child rows in `keys` again, for a column that has not gained or lost rows."""
+        """Reload the modified rows in a list, such as an ACL's rules, if no row was added or removed."""
         children = dict(part.parts[column])
         ordering = {table.order, table.identity}
         moved = any((self.touched.get(cast(UUID, children[key].row)) or set()) & ordering for key in keys)
@@ -359,7 +369,7 @@ class _RowRefresher:
     def _reload_child_list(
         self, part: Part, column: str, table: Table, rows: list[Any], keys: set[Key]
     ) -> dict[Key, Part]:
-        """Update the cached child rows of a column that has gained or lost rows."""
+        """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
         # Use integers as keys, because looking up a UUID object takes ten times as long.
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
         children = []
@@ -386,7 +396,7 @@ class _RowRefresher:
 
 @cache
 def child_columns(table: Table) -> Mapping[str, Table]:
-    """Map each column that refers to child rows to the table of these child rows."""
+    """Map each reference column of a table to its target table, for example 'rules' to ACL_Rule."""
     child_tables = {held.column: held.table for held in table.holds}
     if table is TOPOLOGY:
         child_tables[CLAIMS] = CLAIM
@@ -399,7 +409,7 @@ def _columns(table: Table) -> tuple[str, ...]:
 
 
 def read_part(table: Table, row: Any) -> Part:
-    """Read the row of an entity and, recursively, its child rows."""
+    """Read a database row and all rows nested under it, such as a node and its interfaces."""
     columns = read_columns(row, _columns(table))
     parts = {
         column: in_order(child_table, [read_part(child_table, child) for child in getattr(row, column)])
@@ -409,5 +419,5 @@ def read_part(table: Table, row: Any) -> Part:
 
 
 def in_order(table: Table, parts: list[Part]) -> dict[Key, Part]:
-    """Sort sibling rows by the table's order column, and return them by key."""
+    """Sort rows of one table into their stored order, and return them as a dictionary."""
     return index_by_key(table, sorted(parts, key=lambda part: part.columns.get(table.order, 0)))

@@ -1,4 +1,4 @@
-"""Read and write what hosts report: their status, failed tunnels, joined VMs and migrations."""
+"""Read and write what hosts report: their status, failed tunnels, VM NICs and migrations."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ class ReportStore(IntentClient):
             ) from error
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """Report that this host has removed all topologies except the topologies named in `there`.
+        """Record in the database which topologies this host has removed.
 
-        `failed` maps each topology that could not be removed to the reason. Raises Unreachable and
-        ApplyError.
+        `there` lists the topologies that remain on this host. `failed` gives the error message for each
+        topology whose removal failed. Raises Unreachable and ApplyError.
         """
         command = ReportRemovalCommand(self._replica, self.host, there, failed)
         with self._reading():
@@ -87,7 +87,10 @@ class ReportStore(IntentClient):
         self._replace_own_rows(FAILED_TUNNEL, rows)
 
     def guests_on_their_way(self) -> tuple[tuple[Move, ...], tuple[Arrival, ...]]:
-        """Return the handovers and arrivals that all hosts report for migrating VMs. Raises Unreachable."""
+        """Return the records of migrating VMs as (records of source hosts, records of destination hosts).
+
+        Raises Unreachable.
+        """
         with self._reading():
             tables = self._replica.tables
             handovers = moves(tables, self._replica.handed)
@@ -120,12 +123,11 @@ class ReportStore(IntentClient):
     ) -> None:
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
-        `known` contains deleted reports. A NIC that has such a report gets the same addresses and numbers
-        again. `lost` contains the (domain, MAC address) of each NIC whose former host has failed. The reports
-        of the former host are overridden unless that host disputes the claim. `running` contains the UUIDs of
-        the domains that are active on this host.
+        - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
+        - `lost` lists the NICs to take over from a failed host, as (domain, MAC address).
+        - `running` lists the UUIDs of the libvirt domains that are active on this host.
 
-        Raises Unreachable and ApplyError.
+        A takeover has no effect if the supposedly failed host disputes it. Raises Unreachable and ApplyError.
         """
         command = MembersCommand(self._replica, self.host, nics, known, lost, running)
         with self._reading():
@@ -134,7 +136,10 @@ class ReportStore(IntentClient):
             write_members(command, self._connection.execute)
 
     def handover(self, move: Move) -> str:
-        """Return the unique ID of a VM's handover, or '' if it was withdrawn. Raises Unreachable."""
+        """Return the UUID of the record that hands a migrating VM over to its new host.
+
+        Return '' if the record no longer exists. Raises Unreachable.
+        """
         with self._reading():
             return handover(self._replica.tables, move)
 

@@ -17,14 +17,17 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 RETRY_INTERVAL = 1.0
-"""The seconds before a failed write is retried. The write has usually already waited for a timeout."""
+"""The delay in seconds before a failed database write is retried.
+
+The delay is short because the failed attempt has usually already waited for a timeout.
+"""
 
 
 class Reporter:
-    """Gives the reconcile loop non-blocking access to the intent database.
+    """Writes this host's status reports in the background, so the reconcile loop does not block.
 
-    A background thread writes the latest report on each subject, and retries until the write succeeds. If the
-    database loses a report, the thread writes the report again.
+    If several reports on the same subject are queued, only the latest is written. Failed writes are retried.
+    If the database loses a report, the report is written again.
     """
 
     def __init__(self, store: IntentDatabase) -> None:
@@ -66,7 +69,10 @@ class Reporter:
         self._enqueue("migrations", partial(self._store.keep_migrations, came, left))
 
     def close(self) -> None:
-        """Stop the thread after its current write. Pending reports are left for the daemon's next start."""
+        """Stop the background thread after its current write.
+
+        Queued reports are not written. The daemon reports its status again at its next start.
+        """
         self._worker.close()
 
     def _enqueue(self, subject: str, write: Callable[[], None]) -> None:
@@ -104,7 +110,7 @@ class Reporter:
             if error.retryable:
                 self._retry_time = time.monotonic() + RETRY_INTERVAL
                 with self._lock:
-                    self._pending.setdefault(subject, write)  # A newer report replaces the failed report.
+                    self._pending.setdefault(subject, write)  # Retry unless a newer report is queued.
         return 0.0
 
     def _log_once(self, subject: str, error: VswitchctlError) -> None:

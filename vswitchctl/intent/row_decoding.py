@@ -54,7 +54,10 @@ def _vnis(networks: Mapping[Key, Part]) -> dict[str, int]:
 
 
 def _decode(part: Part) -> Any:
-    """Return the model object for a row and its children. The object is cached until the rows change."""
+    """Decode a database row and its nested rows into an object, such as a node with its interfaces.
+
+    The object is cached until the rows change.
+    """
     if part.decoded is None:
         try:
             part.decoded = _build_model(part)
@@ -67,7 +70,7 @@ def _decode(part: Part) -> Any:
 
 
 def _build_model(part: Part) -> Any:
-    """Build the model object for a row and its children. Raises ValidationError."""
+    """Build and validate the Python object that a database row represents. Raises ValidationError."""
     table = part.table
     value: dict[str, Any] = {
         attribute: codec.decode(part.columns[table.column(attribute)])
@@ -106,9 +109,9 @@ def _build_model(part: Part) -> Any:
 
 
 def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
-    """Return the validated value `checked`, reusing the original tuples of ACL rules from `given`.
+    """Restore the original tuples of ACL rules that pydantic's validation replaced with equal copies.
 
-    A tuple is reused only if the validation copied the tuple without changing it.
+    `given` is the value before the validation, and `checked` is the value after it.
     """
     if not isinstance(checked, dict):
         return checked
@@ -119,7 +122,7 @@ def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
 
 
 def _decode_children(columns: Sequence[ChildColumn], *parts: Mapping[Key, Part]) -> Any:
-    """Decode one attribute of the model from the child rows that store the attribute."""
+    """Decode an attribute that is stored in separate database rows, such as a node's interfaces."""
     children = [child for held in parts for child in held.values()]
     if columns[0].form == "single":
         return _decode(children[0]) if children else None
@@ -144,7 +147,10 @@ def _describe_error(part: Part, found: Any) -> str:
 
 
 def sources_of(root: Part) -> Mapping[str, str]:
-    """Map the path of each entity to its source location ('file:line'), if the location is known."""
+    """Map each object of a topology, such as 'networks/red', to the 'file:line' that defines it.
+
+    Objects with an unknown location are omitted.
+    """
     root_source = {"topology": root.columns["source"]} if root.columns.get("source") else {}
     child_sources = (
         root.work_out(f"sources of {held.column}", _section_sources, root.parts[held.column])
@@ -158,9 +164,9 @@ def _section_sources(parts: Mapping[Key, Part]) -> dict[str, str]:
 
 
 def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
-    """Yield (entity path, 'file:line') for a row and its descendants.
+    """Yield where a topology object and its nested objects are defined, as (path, 'file:line').
 
-    `number` is the row's position among its siblings.
+    `number` is the object's position in its list, such as the position of a rule in an ACL.
     """
     name = part.columns.get("name", "")
     if part.columns.get("source"):
@@ -196,9 +202,10 @@ def _rule_numbers(rules: Mapping[Key, Part]) -> tuple[int, ...]:
 
 
 def refuse_unknown_keys(stored: Part) -> None:
-    """Raise InvalidTopology if the rows contain a key of a newer release, which a write would erase.
+    """Raise InvalidTopology if a stored topology has a setting that only a newer vswitchctl knows.
 
-    Rows that are invalid for another reason may be overwritten, because that is how users repair them.
+    Overwriting the topology would erase that setting. Other validation errors are ignored, because users
+    repair an invalid topology by overwriting it.
     """
     try:
         _decode(stored)

@@ -1,11 +1,11 @@
 """Compute the OVSDB operations (RFC 7047 section 5.2) that turn stored rows into desired rows.
 
-The child rows of a topology carry its name in the column `scope`, which `scope.py` uses to filter the
-replication. This column is not compared, so a row from an older version gets its scope only when the row
-changes.
+Rows such as nodes and links have their topology's name in the column `scope`, so that hosts can replicate
+selected topologies. The comparison ignores that column. If an older vswitchctl left the column empty, it is
+filled when the row next changes.
 
-The module avoids the Row objects of the ovs library, which take four times as long for a thousand rows. Row
-objects also only log a value of the wrong type, whereas ovsdb-server refuses such a value.
+The module avoids the Row objects of the ovs library, which take four times as long for a thousand rows. In
+addition, Row objects only log a value of the wrong type, whereas ovsdb-server refuses the value.
 """
 
 from __future__ import annotations
@@ -58,13 +58,14 @@ def _random_uuids() -> Iterator[UUID]:
 
 
 def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]) -> list[str]:
-    """Append the operations that insert a row and its children to `made`, and return a row reference.
+    """Build the OVSDB operations that insert a row and its nested rows, and return a row reference.
 
-    The children are inserted first, and columns with default values are omitted. The client chooses the row's
-    UUID, as ovsdb-server(7) allows, and saves the UUID in `part.row` for `Replica.expect`.
+    The operations are appended to the list `made`, with the nested rows first. Columns with default values
+    are omitted. The client chooses the row's UUID, as ovsdb-server(7) allows, so that the row can be cached
+    without reading it back.
     """
-    # Optional numbers and booleans are wrapped in lists. A bare 0 or False is therefore always the column's
-    # default and can be omitted.
+    # Omit empty values, 0 and False, because they are the OVSDB defaults.
+    # An optional column that is set to 0 or False is kept, because its value is wrapped in a list.
     row = {column: _encode_value(value) for column, value in part.columns.items() if value}
     for column, parts in part.parts.items():
         if parts:
@@ -82,9 +83,9 @@ def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[
 def _update_rows(
     desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
 ) -> None:
-    """Append the operations that update a row and its children to `made`.
+    """Build the OVSDB operations that update a row and its nested rows, and append them to `made`.
 
-    Removed children need no delete operation, because ovsdb-server deletes unreferenced rows.
+    A removed nested row needs no delete operation, because ovsdb-server deletes unreferenced rows.
     """
     changed = {
         column: _encode_value(value)

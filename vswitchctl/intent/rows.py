@@ -1,6 +1,7 @@
-"""Convert a topology to rows of the intent database. `row_decoding.py` converts the rows back.
+"""Convert a topology to database rows. `row_decoding.py` converts the rows back.
 
-A topology is a tree of `Part`s, one for each row.
+The rows form a tree: for example, a topology has nodes, and a node has interfaces. The class `Part`
+represents one row of the tree.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from vswitchctl.model.topology import Topology
 T = TypeVar("T")
 
 Key = tuple[str, int]
-"""A row is identified among its siblings by its name and an index that distinguishes equal names."""
+"""Identifies a database row in a list as (name, index). The index distinguishes equal names."""
 
 NETWORKS = next(held.column for held in TOPOLOGY.holds if held.table is NETWORK)
 UPLINKS = next(held.column for held in TOPOLOGY.holds if held.table is UPLINK)
@@ -57,22 +58,25 @@ Sharing is safe because column values are never modified in place.
 """
 
 POSITION_STRIDE = 1 << 20
-"""The gap between the positions of sibling rows allows 20 insertions at one place without renumbering."""
+"""The gap between the sort positions of consecutive database rows in a list.
+
+The gap allows 20 insertions at the same point before the rows must be renumbered.
+"""
 
 
 @dataclass(slots=True)
 class Part:
-    """A database row together with its child rows.
+    """A database row with the rows nested under it, such as a node with its interfaces.
 
-    - `parts` contains the child rows, by column and key.
-    - `row` is the UUID of the row after it has been stored.
-    - `decoded` caches the model object that was decoded from the row.
-    - `made_of` is the model object from which the row was encoded.
-    - `values` contains the attributes from which a topology was decoded.
-    - `former` contains the previous `decoded` and `values` after the row has been read again.
-    - `kept` caches results that were computed from the child rows.
+    - `parts` holds the nested rows, grouped by the column that refers to them.
+    - `row` is the UUID of the stored row.
+    - `made_of` is the Python object from which the row was encoded.
+    - `decoded` caches the Python object that was decoded from the row.
+    - `values` caches a topology's attributes before validation.
+    - `former` keeps the previous `decoded` and `values`, so that only changes need validation.
+    - `kept` caches the results of `work_out`.
 
-    Two instances are equal if their rows have the same values, positions and source locations.
+    Comparisons ignore the UUID and the cached objects.
     """
 
     table: Table
@@ -88,8 +92,8 @@ class Part:
     def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
         """Return `function(*inputs)`, and cache the result if this row is a topology or an ACL.
 
-        The cached result is reused while the inputs are the same objects. Other entities are numerous and
-        small, so their caches would use more memory than the entities themselves.
+        The cached result is reused while the inputs are the same objects. Rows such as nodes and links have
+        no cache, because they are numerous and each cache would be larger than its row.
         """
         if self.table is not TOPOLOGY and self.table is not ACL:
             return function(*inputs)
@@ -101,23 +105,23 @@ class Part:
         return result
 
     def renewed(self, columns: dict[str, Value], parts: dict[str, dict[Key, Part]]) -> Part:
-        """Return a copy of this row with new columns and children. Valid cached results are kept."""
+        """Return an updated copy of this database row, keeping the cached results that are still valid."""
         is_decoded_topology = self.table is TOPOLOGY and self.decoded is not None
         former = (self.decoded, self.values or {}) if is_decoded_topology else self.former
         if columns.get(EXTRA_KEYS) != self.columns.get(EXTRA_KEYS):
-            # The previous model object cannot be reused, because it may contain a key that was removed.
+            # Do not reuse the previously decoded object, because it may contain a removed setting.
             former = None
-        # Keep the model object if only metadata such as the source line has changed. The flows that were
-        # compiled from the object can then be reused.
+        # Keep the decoded object if only metadata, such as its line number in the file, has changed.
+        # The flows of an unchanged object need not be compiled again.
         is_unchanged = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
         decoded = self.decoded if is_unchanged else None
         return Part(self.table, columns, parts, self.row, decoded, former=former, kept=self.kept)
 
     def keep(self) -> None:
-        """Cache the model objects from which these rows were encoded, so the rows need no decoding.
+        """Cache the original Python objects of newly written rows, so that the rows need no decoding.
 
-        Call this method only after the rows were stored unchanged. The topology object is rebuilt from the
-        same entity objects, so the entities are not compiled again.
+        Call this method only after the rows were stored unchanged. Reusing the original nodes, links and ACLs
+        also avoids compiling them again.
         """
         if self.table is TOPOLOGY:
             names = (*self.table.columns, *held_attributes(self.table))
@@ -128,7 +132,7 @@ class Part:
                 part.keep()
 
     def walk(self) -> Iterator[Part]:
-        """Yield this row and all of its descendants."""
+        """Yield this database row and, recursively, all rows nested under it."""
         yield self
         for children in self.parts.values():
             for part in children.values():
@@ -136,7 +140,10 @@ class Part:
 
 
 def index_by_key(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
-    """Index sibling rows by key. Rows with equal names, such as parallel links, are numbered in order."""
+    """Return the rows as a dictionary keyed by (name, index).
+
+    The index distinguishes rows with the same name, such as parallel links.
+    """
     seen: dict[str, int] = {}
     result: dict[Key, Part] = {}
     for part in parts:
@@ -157,10 +164,10 @@ def to_part(
     vnis: Mapping[str, int] | None = None,
     places: Places = NO_PLACES,
 ) -> Part:
-    """Encode a topology as rows. The caller must add the generation and the revision.
+    """Encode a topology as database rows.
 
-    `home` is the host of nodes that do not specify a host. `stored` contains the current rows, whose
-    positions are preserved if possible.
+    The caller must fill in the columns `generation` and `revision`. `home` is the default host for nodes.
+    `stored` holds the existing rows, whose sort positions are reused if possible.
     """
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", sources)
     for part in root.parts[NETWORKS].values():
@@ -192,7 +199,10 @@ def to_part(
 
 
 def with_child(root: Part, column: str, child: Part) -> Part:
-    """Return the rows of a topology with one entity added or replaced. All other rows are reused."""
+    """Return a topology's rows with one object, such as an ACL, added or replaced.
+
+    Unchanged rows are shared with the original.
+    """
     siblings = root.parts[column]
     key = child.columns["name"], 0
     existing = siblings.get(key)
@@ -205,18 +215,21 @@ def with_child(root: Part, column: str, child: Part) -> Part:
 
 
 def without_child(root: Part, column: str, name: str) -> Part:
-    """Return the rows of a topology without the named entity."""
+    """Return a topology's rows with one named object, such as an ACL, removed."""
     siblings = {key: part for key, part in root.parts[column].items() if key[0] != name}
     return replace(root, parts={**root.parts, column: siblings})
 
 
 def entity_part(table: Table, name: str, value: Any, sources: Mapping[str, str]) -> Part:
-    """Encode one entity as rows. The caller must assign the entity's position among its siblings."""
+    """Encode one topology object, such as a node or an ACL, as database rows.
+
+    The caller must set the object's sort position.
+    """
     return _encode(table, _Item(name, 0, value), "", sources)
 
 
 def set_rule_numbers(acl: Part, places: Sequence[int]) -> None:
-    """Write the sequence numbers in `places` to the rows of an ACL's rules, or 0 if `places` is empty."""
+    """Store each ACL rule's sequence number in its row. If no numbers are given, store 0."""
     for index, rule in enumerate(acl.parts[RULES].values()):
         rule.columns["place"] = places[index] if places else 0
 
@@ -249,7 +262,7 @@ def _zones(routers: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str,
 
 
 def rate_limit_rows(root: Part) -> Iterator[tuple[str, Part]]:
-    """Yield (name, row) for every interface and uplink, which are the entities that can have rate limits."""
+    """Yield (name, row) for everything that can have a rate limit: all interfaces and uplinks."""
     return _rate_limit_rows(root.parts[UPLINKS], *_endpoint_nodes(root))
 
 
@@ -273,7 +286,7 @@ def _meters(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str
 
 
 class _Item(NamedTuple):
-    """An entity of the topology model, with its name and its index (`rank`) among its siblings."""
+    """A topology object to encode, such as a node, with its name and its list index (`rank`)."""
 
     name: str
     rank: int
@@ -281,7 +294,7 @@ class _Item(NamedTuple):
 
 
 def _encode(table: Table, item: _Item, parent: str, sources: Mapping[str, str]) -> Part:
-    """Encode one entity and its children as rows, with default positions that ignore the stored rows."""
+    """Encode a topology object and its nested objects as database rows with default sort positions."""
     name, rank, value = item
     columns: dict[str, Value] = {}
     for attribute, column, encode in _encoders(table):
@@ -314,7 +327,7 @@ def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ..
 
 
 def _items(held: ChildColumn, value: Any) -> list[_Item]:
-    """Return the entities in the model attribute `value` that are stored in the column `held.column`."""
+    """List the nested objects that belong in one database column, such as the bridges among all nodes."""
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
     elif held.form == "named":
@@ -330,9 +343,10 @@ def _items(held: ChildColumn, value: Any) -> list[_Item]:
 
 @cache
 def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
-    """Map each model attribute that contains child entities to the columns that store the children.
+    """Map each attribute that holds nested objects to the database columns that store these objects.
 
-    An attribute such as `nodes` is spread over several columns, whose rows share one sequence of positions.
+    For example, `nodes` maps to `bridges`, `vms` and further columns. The rows in these columns share one
+    sort order.
     """
     result: dict[str, list[ChildColumn]] = {}
     for held in table.holds:
@@ -341,7 +355,7 @@ def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
 
 
 def _reuse_positions(part: Part, stored: Part | None) -> None:
-    """Give rows their stored positions if possible, so that the rows need not be written again."""
+    """Copy sort positions from the stored rows to the new rows, to avoid needless database writes."""
     if stored is None:
         return
     for columns in held_attributes(part.table).values():
@@ -366,7 +380,7 @@ def _reuse_positions(part: Part, stored: Part | None) -> None:
 
 
 def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> dict[Key, Part]:
-    """Assign positions to the child rows of one column. Stored rows that do not move are reused."""
+    """Assign sort positions to a list of database rows, keeping the stored positions if possible."""
     stored_positions = {key: child.columns["position"] for key, child in stored.items()}
     placed = {}
     for (key, child), position in zip(
@@ -384,10 +398,10 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
 
 
 def allocate_positions(order: Sequence[Hashable], stored: Mapping[Any, int]) -> list[int]:
-    """Return ascending positions for the sibling rows in `order`.
+    """Return an ascending sort position for each database row in `order`.
 
-    The rows keep their `stored` positions unless their order has changed or a gap is too small for the new
-    rows.
+    Existing rows keep their stored positions, and new rows fill the gaps. All rows are renumbered if existing
+    rows were reordered or a gap is too small.
     """
     fixed = [stored.get(key) for key in order]
     highest = max((position for position in fixed if position is not None), default=0)

@@ -1,7 +1,7 @@
-"""Assign sequence numbers to ACL rules that remain stable when other rules are added or removed.
+"""Give each ACL rule a sequence number that stays the same when rules are added or removed.
 
 Sequence numbers start at 1. The priority and the cookie of a rule's flows derive from the rule's number.
-Inserting a rule therefore leaves the flows and counters of the other rules unchanged.
+Inserting a rule therefore leaves the flows and counters of the existing rules unchanged.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from vswitchctl.model.document.acl import MAX_RULES, Rule
 from vswitchctl.model.state.intent import Acls, Places, rule_sequence_numbers
 
 RULE_NUMBER_GAP = 16
-"""The preferred gap between the numbers of ACL rules. Users often insert several rules at one place."""
+"""The preferred gap between the sequence numbers of ACL rules.
+
+The gap leaves room to insert several rules at the same point, as users often do.
+"""
 
 
 def allocate_rule_numbers(acls: Acls, former: Acls, places: Places) -> dict[str, tuple[int, ...]]:
@@ -45,9 +48,9 @@ def _renumber_rules(rules: Sequence[Rule], former: Sequence[Rule], places: Seque
 
 
 def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
-    """Return ascending sequence numbers, with a new number for each None in `places`.
+    """Complete a list of ACL sequence numbers, in which None marks a rule that has no number yet.
 
-    An existing number is kept if it leaves enough room for the rules around it.
+    The result is ascending. An existing number is kept if it leaves enough room for the rules around it.
     """
     retained = [(index, places[index] or 0) for index in reversed([*_retained_indexes(places)])]
     filled: list[int] = []

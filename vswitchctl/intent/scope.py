@@ -1,9 +1,12 @@
 """Limit a daemon's database replica to the topologies that use the daemon's host.
 
-ovsdb-server filters the rows with the conditions of each client (`monitor_cond_change` in ovsdb-server(7)). A
-Topology row lists its hosts in the column `on`, and its child rows carry the topology's name in the column
-`scope`. Older versions leave both columns empty, so all hosts receive such rows until the rows are written
-again.
+ovsdb-server filters the rows for each client (`monitor_cond_change` in ovsdb-server(7)). The filter uses two
+columns:
+- In table Topology, the column `on` lists the topology's hosts.
+- In tables such as Network and Link, the column `scope` holds the topology's name.
+
+Older versions of vswitchctl leave both columns empty. A row with an empty column is sent to all hosts until
+the row is written again.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ NO_ROWS: Condition = [False]
 
 
 class Scope:
-    """Updates the monitor conditions of a replica when topologies start or stop using its host."""
+    """Keeps the OVSDB monitor conditions up to date, so that a host receives only its own topologies."""
 
     def __init__(self, replica: Any, host: str) -> None:
         """Set the initial monitor conditions on `replica`, an `ovs.db.idl.Idl` that has not connected yet."""
@@ -48,7 +51,8 @@ class Scope:
     def follow(self) -> bool:
         """Request the rows of new topologies, and return whether any requested rows have yet to arrive.
 
-        The server first sends only the root row of a new topology, so the child rows always arrive later.
+        The server first sends only the Topology row. The topology's networks, nodes and links always arrive
+        later.
         """
         topologies = frozenset(row.name for row in self._replica.tables[TOPOLOGY.name].rows.values())
         if topologies != self._topologies:
@@ -92,4 +96,4 @@ def _walk_tables(table: Table) -> Iterator[Table]:
 
 
 SCOPED_TABLES = frozenset(table.name for table in _walk_tables(TOPOLOGY) if table not in UNSCOPED_TABLES)
-"""This set contains the names of the tables that have the column `scope`."""
+"""The tables whose rows name their topology in the column `scope`, for selective replication."""

@@ -52,9 +52,10 @@ class ReportRemovalCommand(IntentCommand):
         there: Collection[str],
         failed: Mapping[str, str],
     ) -> None:
-        """Prepare to delete the status reports of all topologies that are not named in `there`.
+        """Prepare to delete this host's status reports for removed topologies.
 
-        `failed` maps each topology that this host could not remove completely to the reason.
+        `there` lists the topologies that remain on this host. `failed` gives the error message for each
+        topology whose removal failed.
         """
         self._replica = replica
         self._host = host

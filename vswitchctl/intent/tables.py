@@ -1,7 +1,7 @@
-"""Declare how the attributes of the topology model map to the columns of the intent database.
+"""Declare how the attributes of the topology model map to database columns.
 
-A new key of the topology file needs no entry here, because `extra_keys.py` stores every key that has no
-column. If a new kind of entity needs its own rows, add its table to `vswitchctl.ovsschema`. Then add a
+A new setting in the topology file needs no entry here, because `extra_keys.py` stores every setting that has
+no column. If a new kind of object needs its own rows, add its table to `vswitchctl.ovsschema`. Then add a
 `Table` to this file, and a `ChildColumn` entry to the parent table.
 """
 
@@ -75,21 +75,19 @@ EXTRA_KEYS: Final = "extra_keys"
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Table:
-    """Describes how one kind of entity is stored in a database table.
+    """Describes how one kind of topology object, such as a network, is stored in a database table.
 
-    - `model` is the entity's model class, or None if the entity is a plain value.
-    - `columns` maps model attributes to codecs. A column is named after its attribute unless `renamed` gives
-      another name.
-    - `stored` lists the columns that have no model attribute. The encoder fills `name`, `position` (among
-      siblings) and `source` ('file:line') if they are listed.
-    - `identity` is the column that distinguishes sibling rows, or '' if only their order distinguishes them.
-    - `order` is the column by which sibling rows are sorted.
-    - `entity` is the template for the entity's path. The template can use {name}, {parent} and {number},
-      which counts the siblings from 1.
-    - `named_by` computes a name for an entity that has no name in the model.
-    - `constant` contains the attributes that are equal for all rows of the table.
-    - `bare` names the column or attribute that contains the value of an entity without a model class.
-    - `in_parent` lists the attributes that are stored in the parent row.
+    - `model` is the object's class, or None if the object is a plain value such as a list.
+    - `bare` names the column or attribute that holds a plain value.
+    - `columns` gives the encoder and decoder for each attribute.
+    - `renamed` gives an attribute's column name if the two names differ.
+    - `stored` lists additional columns. The encoder fills `name`, `position` and `source` if listed.
+    - `identity` is the column that identifies a row in a list, or '' if only the order does.
+    - `order` is the column by which the rows are sorted.
+    - `entity` is a template for the object's path. It can use {name}, {parent} and {number} (from 1).
+    - `named_by` computes a name for an unnamed object, such as a link.
+    - `constant` holds the attributes that are the same for all rows, such as a node's kind.
+    - `in_parent` lists the attributes that are stored in the parent object's row.
     """
 
     name: str
@@ -108,12 +106,12 @@ class Table:
 
     @property
     def every_column(self) -> tuple[str, ...]:
-        """Return the names of all columns except the columns that refer to child rows."""
+        """Return the names of the table's columns, except for columns that refer to other tables."""
         return (*self.modelled, *self.stored)
 
     @property
     def modelled(self) -> tuple[str, ...]:
-        """Return the names of the columns from which the model object is decoded."""
+        """Return the names of the columns that hold an object's settings rather than its metadata."""
         columns = tuple(map(self.column, self.columns))
         return columns if self.model is None else (*columns, EXTRA_KEYS)
 
@@ -123,9 +121,9 @@ class Table:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ChildColumn:
-    """Describes a column that refers to child rows through strong references.
+    """Describes a column of strong OVSDB references to nested objects, such as a node's interfaces.
 
-    `attribute` is the model attribute that contains the corresponding child entities.
+    `attribute` is the Python attribute that holds the nested objects.
     """
 
     attribute: str
@@ -436,9 +434,9 @@ CLAIM = Table(
     "Claim", None, {}, stored=("host", "device", "topology", "entity"), identity="device", order="host"
 )
 CLAIMS = "claims"
-"""This column of table Topology refers to the Claim rows, which reserve resources such as devices.
+"""The column of table Topology that lists the topology's reserved resources, such as devices.
 
-Claims are computed and are not a model attribute, so `TOPOLOGY.holds` does not list the column.
+The reservations are computed and are not an attribute of the topology, so `TOPOLOGY.holds` omits the column.
 """
 
 TOPOLOGY = Table(
@@ -468,9 +466,9 @@ TOPOLOGY = Table(
     ),
 )
 UNSCOPED_TABLES = frozenset((TOPOLOGY, CLAIM))
-"""The tables Topology and Claim lack the column `scope`, which filters the replication of other rows.
+"""The tables that do not need the column `scope`, by which hosts select the rows to replicate.
 
-A Topology row lists its hosts itself, and only clients that write topologies read Claim rows.
+Topology rows are selected by their list of hosts. Claim rows are read only by clients that write topologies.
 """
 
 HOST = "Host"
@@ -491,7 +489,7 @@ ROLES = "RBAC_Role"
 PERMISSIONS = "RBAC_Permission"
 STATUS_TABLES = frozenset((HOST, APPLIED, TOKENS, ROLES, PERMISSIONS))
 STATUS_COLUMNS = frozenset(("applied",))
-"""Changes to status and access rights are not changes to a topology.
+"""These tables and columns hold status or access rights, so updates to them change no topology.
 
 Daemons before schema 1.10 report their status in the column `applied` of table Topology. Later daemons use
 separate rows.
@@ -500,6 +498,6 @@ separate rows.
 HISTORY = "History"
 GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
-"""Table Confirmation lists the generations that are rolled back unless the user confirms them."""
+"""Table Confirmation lists the topology changes that are rolled back unless the user confirms them."""
 NON_INTENT_TABLES = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
 """A change to a table in this set does not affect the current topologies."""

@@ -41,7 +41,10 @@ class TopologyStore(IntentClient):
             return {name: stored.topology for name, stored in self._replica.documents().items()}
 
     def wait_until(self, reached: Callable[[Stored | None], bool], topology: str) -> None:
-        """Block until the replica's topology satisfies the predicate. Raises Unreachable after a timeout."""
+        """Wait until the predicate `reached` is true for the local copy of a topology.
+
+        Raises Unreachable after a timeout.
+        """
         connection = self._connection
         with self._reading():
             if not connection.updated.wait_for(
@@ -60,16 +63,16 @@ class TopologyStore(IntentClient):
         unconfirmed: bool = False,
         exact: bool = False,
     ) -> Stored:
-        """Store a topology in one transaction, and delete the stored entities that it no longer contains.
+        """Create or replace a topology in one database transaction.
 
-        The generation increases by 1 if the topology differs from the stored topology. Changes to `sources`
-        or to the order of names are stored without a new generation.
+        The topology's version number (generation) increases by 1 if its content changes. Changes to line
+        numbers or to the order of names are stored without a new generation.
 
-        - `sources` maps entity paths such as 'networks/red' to 'file:line'.
-        - `expected_generation` is the generation that must be stored now, or 0 if the topology must be new.
+        - `sources` maps object paths such as 'networks/red' to 'file:line'.
+        - `expected_generation` is the generation to replace, or 0 if the topology must be new.
         - `rolled_back_to` is the generation that a rollback restores. The history records this number.
         - `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
-        - `exact` also removes individually added nodes that `topology` does not contain.
+        - `exact` deletes individually added nodes that `topology` lacks. By default, they are kept.
         - `unconfirmed` marks an automatic rollback, which raises NotFound if the change has been confirmed.
 
         Raises Outdated if the stored generation is not the expected generation. Raises Conflict if another
@@ -88,9 +91,10 @@ class TopologyStore(IntentClient):
         return self._write(command)
 
     def write_entities(self, request: EntityWrite, *, expected_generation: int | None = None) -> Stored:
-        """Store a change set of an existing topology in one transaction, in the same way as `write`.
+        """Change individual objects of a stored topology, such as nodes or ACLs, in one transaction.
 
-        Raises NotFound, the errors of `write`, and the errors of the request's functions.
+        Raises NotFound if the topology or an object to delete does not exist. Can also raise the same errors
+        as `write`, and any error from the request's callbacks.
         """
         return self._write(WriteCommand(self._replica, self.host, request, expected_generation))
 
@@ -100,10 +104,10 @@ class TopologyStore(IntentClient):
         return stored
 
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
-        """Delete a topology and all of its entities, but keep its history.
+        """Delete a topology from the database, but keep its change history.
 
         `unconfirmed` marks the automatic rollback of an unconfirmed change. Raises Outdated if the stored
-        generation is not `expected_generation`. Also raises NotFound, Unreachable and ApplyError.
+        version is not `expected_generation`. Also raises NotFound, Unreachable and ApplyError.
         """
         with self._reading():
             part = self._replica.part(name)
@@ -114,12 +118,12 @@ class TopologyStore(IntentClient):
         self._connection.execute(command)
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
-        """Return the generations of all topologies that await confirmation. Raises Unreachable."""
+        """Return the topology changes that are waiting for the user's confirmation. Raises Unreachable."""
         with self._reading():
             return tuple(unconfirmed(self._replica.tables))
 
     def confirm(self, topology: str) -> Unconfirmed:
-        """Confirm the current generation of a topology, so that the generation is not rolled back.
+        """Confirm the latest change to a topology, so that the change is not rolled back automatically.
 
         Raises NotFound if no confirmation is pending. Also raises Unreachable.
         """
@@ -152,10 +156,10 @@ class TopologyStore(IntentClient):
         return generations
 
     def document(self, name: str, generation: int) -> tuple[Topology, Mapping[str, str]]:
-        """Return a topology and its source locations as they were in the given generation.
+        """Return a given version (generation) of a topology, with the file and line of each object.
 
-        Raises NotFound if the history lacks the generation, or if that generation destroyed the topology.
-        Raises InvalidTopology if this version of vswitchctl rejects the old document.
+        Raises NotFound if the generation is not in the history or records the topology's deletion. Raises
+        InvalidTopology if the old topology is not valid in this release of vswitchctl.
         """
         with self._reading():
             numbers = [entry.number for entry in self._history(name)]

@@ -1,4 +1,4 @@
-"""The database transaction that writes a whole topology or changes single entities of a topology."""
+"""The database transaction that writes a whole topology or single objects, such as nodes or ACLs."""
 
 from __future__ import annotations
 
@@ -62,34 +62,36 @@ from vswitchctl.topology.standalone_nodes import select_node_sources, standalone
 
 @dataclass(frozen=True)
 class DocumentWrite:
-    """A request to store a complete document. Its change set is the difference from the stored topology."""
+    """A request to store a complete topology. Only the differences from the stored copy are written."""
 
     topology: Topology
     sources: Mapping[str, str]
     exact: bool = False
-    """If true, the write also removes individually added nodes that the document does not contain."""
+    """If true, nodes that were added individually are deleted unless the new topology lists them."""
 
 
 @dataclass(frozen=True)
 class EntityWrite:
-    """A request to change some entities of an existing topology.
+    """A request to change individual objects of an existing topology, such as nodes or ACLs.
 
-    `make_change` and `check` receive the stored topology, and are called again after a concurrent write.
+    The callback `make_change` computes the change from the stored topology, and `check` validates the change.
+    Both callbacks run again if another client writes first.
     """
 
     topology: str
     make_change: Callable[[Stored], ChangeSet]
     check: Callable[[Stored, ChangeSet], None] = lambda *_: None
-    """This callback can raise an error to refuse a change that would create a new generation."""
+    """A callback that can reject the change by raising an error. It runs only if the topology changes."""
     reads_members: bool = True
-    """If true, the callbacks also receive the NICs that joined through libvirt (`Stored.members`).
+    """Whether the change depends on the VM NICs that joined a network through libvirt.
 
-    The write is then retried if these NICs change concurrently.
+    If true, the request's callbacks receive these NICs in `Stored.members`, and the write is retried if the
+    NICs change concurrently.
     """
 
 
 class _Change(NamedTuple):
-    """A change set, together with the resulting topology and its source locations."""
+    """A set of changes, together with the resulting topology and the file and line of each object."""
 
     change_set: ChangeSet
     topology: Topology
@@ -97,10 +99,10 @@ class _Change(NamedTuple):
 
 
 class WriteCommand(IntentCommand):
-    """Stores a change set together with its generation and its history. The result is a `Stored`.
+    """Writes a topology change to the database, and records the change in the history.
 
-    `run_idl` runs again on the updated replica if another client has written first. `IntentDatabase.write`
-    describes the options and the errors.
+    The result is the stored topology. If another client writes first, the command runs again on the updated
+    data. `IntentDatabase.write` describes the options and the errors.
     """
 
     def __init__(
@@ -141,7 +143,7 @@ class WriteCommand(IntentCommand):
             change = _entity_change(request, before)
         is_new = before is None or before.topology != change.topology
         # If a retry finds its change already stored, the first attempt succeeded and only its reply was lost.
-        # The preconditions are not checked again in that case.
+        # A retry of a successful write must not check the preconditions again.
         if is_new or not self._tried:
             self._check_preconditions(change.change_set, before, old_generation, waiting)
         self._tried = True
@@ -168,12 +170,16 @@ class WriteCommand(IntentCommand):
             txn.add_op(operation)
         if old_rows is None:
             self._replica.expect(rows)
-        # Rows from another release may lack columns. A write that changes nothing proves that the rows are
-        # complete only if it compared the whole topology.
+        # Setting `self.row` lets the cache record that the topology's rows have all current columns.
+        # A partial write that changed nothing cannot rule out columns that an older release left empty.
         self.row = (old_rows or rows).row if rows_differ or self.is_document else None
 
     def _document_change(self, request: DocumentWrite, before: Stored | None) -> _Change:
-        """Add individually added nodes and automatic addresses to a document, and compute its change set."""
+        """Compute the changes that turn the stored topology into the requested topology.
+
+        Automatic IP addresses are assigned first. Nodes that were added individually are kept unless
+        `request.exact` is set.
+        """
         topology, sources = request.topology, request.sources
         if (
             before is not None
@@ -203,7 +209,11 @@ class WriteCommand(IntentCommand):
     def _check_preconditions(
         self, change: ChangeSet, before: Stored | None, generation: int, waiting: Unconfirmed | None
     ) -> None:
-        """Raise Outdated, NotFound or Conflict if the request does not fit the stored generation."""
+        """Check that the write is allowed in the topology's current state.
+
+        Raises Outdated if the stored version is not the expected version, and Conflict if an earlier change
+        awaits confirmation. Raises NotFound if an object to delete or a change to roll back does not exist.
+        """
         refuse_outdated(self._name, self._expected, generation)
         if before is not None:
             _refuse_missing_entities(change, before.topology)
@@ -228,11 +238,11 @@ class WriteCommand(IntentCommand):
         )
 
     def _can_edit(self, change: _Change, old_rows: Part, before: Stored) -> bool:
-        """Return whether it is enough to rebuild only the rows of the changed entities.
+        """Return whether a change can be stored without rebuilding all database rows of the topology.
 
-        Writing a whole document requires a full rebuild if an older release may have left columns empty. A
-        full rebuild is also required if the document changes more than ACLs and groups, so that the allocated
-        numbers match the plan.
+        A write of a whole topology needs a full rebuild in two cases:
+        - An older release may have left columns empty.
+        - More than ACLs and groups changed. Allocated values such as VLAN tags must then match the plan.
         """
         if self.is_document and not (
             shares_layout(change.topology, before.topology) and self._replica.is_complete(old_rows)
@@ -241,7 +251,10 @@ class WriteCommand(IntentCommand):
         return can_edit_rows(change.change_set, before.topology)
 
     def _member_guards(self, before: Stored | None, after: Stored) -> Iterable[Operation]:
-        """Return operations that fail the write if a new VM may have taken one of the allocated addresses."""
+        """Return OVSDB operations that abort the write if the topology's VM NICs change concurrently.
+
+        Otherwise, the write could assign an IP address that a new VM has just received.
+        """
         if isinstance(self._request, EntityWrite):
             is_needed = self._request.reads_members
         else:
@@ -249,9 +262,9 @@ class WriteCommand(IntentCommand):
         return guard_unchanged_members(self._replica.tables, self._name) if is_needed else ()
 
     def _confirmation_operations(self, waiting: Unconfirmed | None, old: int, new: int) -> list[Operation]:
-        """Return the operations that start, extend or end the wait for the user's confirmation.
+        """Return the OVSDB operations that start, extend or cancel the timer for an automatic rollback.
 
-        `old` and `new` are the generation numbers before and after the write.
+        `old` and `new` are the topology's version numbers before and after the write.
         """
         if self._confirm is not None and (waiting is not None or new != old):
             return start_confirmation_operations(
@@ -264,14 +277,14 @@ class WriteCommand(IntentCommand):
     def _history_operations(
         self, change: ChangeSet, before: Stored | None, after: Stored, past: StoredHistory | None
     ) -> list[Operation]:
-        """Return the operations that record how to restore the previous generation."""
-        # The undo patch for a single node omits the order of nodes and links, because that list is as large
-        # as the topology. A rollback therefore restores a removed node at the end of the list.
+        """Return the OVSDB operations that record a change and its undo patch in the topology's history."""
+        # To stay small, the undo patch for a single node does not record the order of all nodes and links.
+        # A rollback puts an individually removed node back at the end of the node list.
         ordered = SECTIONS if self.is_document else {*POLICY_SECTIONS, *change.order}
         if before is None:
             old, new = Form(), outline_of(after.topology)
         else:
-            # Compare the source locations again, because locations of unknown entities are not stored.
+            # Recompute the changed line numbers, because the database keeps them only for existing objects.
             if after.sources is not before.sources:
                 change = replace(change, sources=source_changes(after.sources, before.sources))
             if after.generation == before.generation:
@@ -299,7 +312,7 @@ def _entity_change(request: EntityWrite, before: Stored) -> _Change:
 
 
 def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
-    """Raise NotFound if the change removes a named entity that does not exist."""
+    """Raise NotFound if the change deletes an object, such as a node or an ACL, that does not exist."""
     for section, entities in change.entities.items():
         for name, entity in entities.items():
             if entity is None and section != "links" and name not in getattr(topology, section):
@@ -309,14 +322,15 @@ def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
 def _amend_history(
     change: ChangeSet, before: Stored, after: Stored, past: StoredHistory | None
 ) -> list[Operation]:
-    """Return operations that update the latest undo patch after a write without a new generation.
+    """Return the OVSDB operations that update the latest undo patch after a cosmetic edit.
 
-    Such a write changes only the source locations or the order of names.
+    A cosmetic edit changes only file locations or the order of names, and creates no new version of the
+    topology.
     """
     previous = before.generation - 1
     if past is None or not past.fits(before.generation) or previous not in past.rows:
         return []
-    # A node appears in this change set only if its interfaces were reordered.
+    # No settings have changed here, so a node counts as changed only if its interfaces were reordered.
     if not change.order and "nodes" not in change.entities:
         return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)

@@ -71,8 +71,8 @@ def _set_up(directory: Path) -> None:
     for name in EMPTY_DIRECTORIES:
         empty_directory = directory / name
         empty_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # An opaque directory hides the real host's files (see "whiteouts" in the kernel's
-        # Documentation/filesystems/overlayfs.rst).
+        # Mark the overlayfs directory as opaque, so that it hides the real host's files.
+        # See "whiteouts" in the kernel's Documentation/filesystems/overlayfs.rst.
         os.setxattr(empty_directory, "trusted.overlay.opaque", b"y")
     for name in OVERLAY_DIRECTORIES:
         upper, work = directory / name, directory / f".{name}"
@@ -81,8 +81,7 @@ def _set_up(directory: Path) -> None:
     mount("sysfs", "/sys", "sysfs")  # A new sysfs mount shows the devices of this network namespace.
     mount("tmpfs", "/run", "tmpfs", "mode=755")
     Path("/run/netns").mkdir()
-    # Tools such as ovs-vsctl(8) look for sockets in /run/openvswitch, but the daemon's private Open vSwitch
-    # uses /run/vswitchctl/ovs.
+    # Let tools such as ovs-vsctl(8) find the daemon's Open vSwitch sockets at the standard path.
     Path("/run/openvswitch").symlink_to("vswitchctl/ovs")
     socket.sethostname(directory.name)
 

@@ -16,7 +16,7 @@ from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import make_private
 
 STATE_DIRECTORY: Final = Path("var/lib/vswitchctl")
-"""This path is a lab host's `settings.state_dir`, relative to the root of the host's disk."""
+"""The state directory of a lab host's daemon, relative to the root of the host's disk."""
 
 
 INTENT_PORT: Final = 6641

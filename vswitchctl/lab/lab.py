@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 LABS: Final = Path("/run/vswitchctl-lab")
 """This directory has a subdirectory for each lab.
 
-A lab's subdirectory holds the plan, the disk of the underlay container and, under 'hosts', the disks of the
-lab hosts.
+A lab's subdirectory holds the lab's description (plan.json) and the files of its containers. The lab hosts
+are under 'hosts', and the emulated physical network is under 'underlay'.
 """
 
 UNDERLAY: Final = "underlay"
@@ -41,7 +41,10 @@ API_SOCKET: Final = "/run/vswitchctl/api.sock"
 """Inside each lab host, the daemon serves its API on this socket."""
 
 Report = Callable[[str, str], None]
-"""A progress callback receives a host's name and next step. Several threads may call the callback."""
+"""A progress callback that receives a host's name and a description of the host's next step.
+
+The callback may be called from several threads.
+"""
 
 
 def labs() -> tuple[Lab, ...]:
@@ -56,7 +59,10 @@ class Lab:
 
     @property
     def plan(self) -> LabPlan:
-        """Read the lab's plan from disk. Raises NotFound if the lab does not exist."""
+        """Read the description of the lab's hosts and networks from disk.
+
+        Raises NotFound if the lab does not exist.
+        """
         try:
             return read_plan((self.directory / "plan.json").read_text())
         except FileNotFoundError:
@@ -115,10 +121,10 @@ class Lab:
         return self.machine(host), self.environment(plan, host)
 
     def up(self, planned: Callable[[LabPlan | None], LabPlan], report: Report) -> LabPlan:
-        """Start the lab, or start the missing parts of a running lab.
+        """Start the lab. If the lab already exists, start only the hosts and programs that are missing.
 
-        `planned` returns the new plan, and may raise UserError. Its argument is the plan of the running lab,
-        or None for a new lab.
+        The callback `planned` returns the desired description of the lab, and may raise UserError. The
+        callback receives the current description, or None for a new lab.
         """
         make_private(LABS)
         with lock_directory(self.directory):
@@ -152,7 +158,7 @@ class Lab:
             self._start_missing_parts(self.plan, report)
 
     def _start_missing_parts(self, plan: LabPlan, report: Report) -> None:
-        """Start all parts of the lab that are not running.
+        """Start the lab's networks, hosts and daemons, unless they are already running.
 
         The hosts start in parallel, but the first host creates the database cluster before the other hosts
         join.
@@ -180,7 +186,7 @@ class Lab:
         self._switches(plan).connect(host, machine)
 
     def _join_cluster(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        """Create or join the database cluster on `host`, if the plan lists the host as a member."""
+        """Create or join the database cluster on `host`, if the host is meant to run a database server."""
         command = database.membership_command(plan, host, self.machine(host))
         if command:
             report(host.name, " ".join(command))
@@ -193,8 +199,7 @@ class Lab:
             report(host.name, "libvirtd")
             self._run(plan, host, (*libvirt.START, libvirt.LISTEN), report)
         if "daemon" in machine.processes() and not answers(machine.path(API_SOCKET)):
-            # This daemon is left over from an interrupted `vswitchctl up`, and cannot report that it is
-            # ready.
+            # Kill a daemon left over from an interrupted `vswitchctl up`, because it cannot report readiness.
             machine.kill("daemon")
         if any(_find_host_faults(plan, self._host_view(host))):
             self._run(plan, host, ("vswitchctl", "up"), report)

@@ -17,8 +17,8 @@ With this option, libvirtd fails on a host that has only loopback addresses (see
 getaddrinfo(3)).
 """
 
-# Authentication is disabled because only lab hosts can reach the management network, and root on one lab host
-# is already root on all lab hosts.
+# libvirtd needs no authentication, because only lab hosts can reach the management network.
+# The root user of one lab host already has root access to all lab hosts.
 _LIBVIRTD_CONF: Final = """\
 host_uuid = "{uuid}"
 listen_tls = 0
@@ -41,7 +41,7 @@ remember_owner = 0
 """This qemu.conf lets libvirtd run without systemd, cgroups and virtlogd."""
 
 _OWNER: Final = "libvirt-qemu"
-"""Debian's libvirt looks up this user and group, even if qemu.conf names a different user and group."""
+"""The user and group that Debian's libvirt always looks up, regardless of qemu.conf."""
 
 
 def files(name: str, address: str) -> dict[str, str]:

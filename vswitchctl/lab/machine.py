@@ -115,8 +115,7 @@ class Machine:
             except ProcessLookupError:
                 continue
             try:
-                # If the PID held the lock both before and after pidfd_open, the handle refers to the init
-                # process.
+                # Check again that the PID holds the lock, in case the PID was reused before pidfd_open.
                 if self.pid == pid:
                     yield InitProcess(pid, handle)
                     return
@@ -167,9 +166,9 @@ class Machine:
             signal.pidfd_send_signal(init.pidfd, signal.SIGKILL)
             poll = select.poll()
             poll.register(init.pidfd, select.POLLIN)
-            # The init process exits only after all other processes have been reaped. Processes that entered
-            # the lab host from outside are reaped outside, which some containers never do. Zombies therefore
-            # count as exited.
+            # The init process exits only after all other processes of the lab host have been reaped.
+            # If the lab runs in a container, commands that entered from outside may never be reaped.
+            # Treat the lab host as stopped once only zombie processes remain.
             for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
                 if poll.poll(seconds * 1000) or not any(
                     process.runs for process in _list_processes(init.pid)
@@ -195,8 +194,7 @@ class Machine:
         try:
             while True:
                 self.cut_power()
-                # An init process that is just starting has no lock yet. Taking the lock here makes that
-                # process exit.
+                # Take the lock file, so that an init process that is just starting cannot lock it and exits.
                 with suppress(BlockingIOError):
                     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     break
@@ -232,9 +230,10 @@ class Machine:
         return process.returncode
 
     def path(self, inside: str) -> Path:
-        """Translate a path inside the lab host to a path that the caller can open.
+        """Translate a path inside the lab host to a path that the caller can open from outside.
 
-        This also works for files under the lab host's /run. Raises NotFound if the host is powered off.
+        The result leads through /proc, so it reaches private mounts such as /run. Raises NotFound if the host
+        is powered off.
         """
         pid = self.pid
         if pid is None:
@@ -272,13 +271,13 @@ class Machine:
 
 
 def _list_processes(first: int) -> Iterator[_Process]:
-    """Yield all other processes in the PID namespace of the init process whose PID is `first`."""
+    """Yield the processes of a lab host, except for its init process. `first` is the PID of init."""
     with suppress(FileNotFoundError, ProcessLookupError):
         namespace_inode = Path(f"/proc/{first}/ns/pid").stat().st_ino
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit() and int(entry.name) != first:
-                # Even root may be denied access to the init process of the container that runs the lab. That
-                # process belongs to no lab host, so it can be skipped.
+                # If the lab runs in a container, even root may be denied access to the container's PID 1.
+                # The container's PID 1 belongs to no lab host, so it can be skipped.
                 with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
                     if (entry / "ns" / "pid").stat().st_ino == namespace_inode:
                         yield _parse_process_status(int(entry.name), (entry / "status").read_text())

@@ -24,8 +24,8 @@ def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[P
 
     LANs that share an uplink share one switch. A LAN that is connected to only one host gets no switch.
 
-    `devices` maps each host to its underlay device. An underlay device gets no switch port, because it is
-    already connected to the underlay.
+    `devices` names the NIC that carries each host's tunnel traffic. These NICs get no switch port, because
+    they are already connected to the underlay network.
     """
     lans, node_hosts = wires(topology).lans, placement(topology)
     graph = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
@@ -50,9 +50,9 @@ The subnets are reserved by RFC 3927, RFC 2544 and RFC 6598.
 """
 
 DEFAULT_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
-"""These are the default prefix lengths, by IP version, for host addresses without a prefix.
+"""The prefix length, by IP version, that is assumed if a host's address has no prefix length.
 
-The prefix is shortened until all such addresses are in one subnet.
+A shorter prefix is used if that is necessary to put these hosts in one subnet.
 """
 
 _Address = IPv4Address | IPv6Address
@@ -62,12 +62,11 @@ _Address = IPv4Address | IPv6Address
 class LabHost:
     """The planned configuration of one lab host.
 
-    - `number` counts from 1, and is part of the names of the host's ports in the underlay.
-    - `device` and `mtu` describe the underlay device, which connects the host to the other hosts.
+    - `number` is the host's index from 1, which appears in port names such as 'link1'.
+    - `device` and `mtu` describe the NIC that connects the host to the underlay network.
     - `address` is the host's tunnel address, with its prefix length.
-    - `configured` is true if the lab sets the device's address and routes, as the operating system of a real
-      host would. Otherwise, vswitchctl sets the address and routes.
-    - `segment` is the number of the underlay bridge to which the device is connected.
+    - `configured` is true if the lab sets the NIC's address and routes. Otherwise, the daemon sets them.
+    - `segment` is the number of the underlay bridge to which the NIC is connected.
     - `management` is the host's management address, without a prefix length.
     """
 
@@ -275,9 +274,9 @@ def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any
 
 
 def _plan_segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tuple[str, ...], ...]:
-    """Return the gateway addresses for the underlay bridge of each subnet.
+    """Return the router addresses that the lab's underlay network needs in each subnet.
 
-    If the next hop of a host's route is not a lab host, the underlay acts as the router with that address.
+    The underlay emulates a router for every next hop in the hosts' routes that is not itself a lab host.
     """
     host_addresses = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
     hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in host_addresses)

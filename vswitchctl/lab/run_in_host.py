@@ -18,7 +18,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.lab.machine import Machine
 
 NOT_FOUND: Final = 127
-"""Like sh(1), this program uses this exit code if the command does not exist."""
+"""The exit code for a command that does not exist, as in sh(1)."""
 
 _IGNORED_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 """These signals are ignored while the command runs, as in system(3).

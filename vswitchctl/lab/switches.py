@@ -114,8 +114,7 @@ def _plug_port(port: str, switch: str) -> None:
         for index in links.link_lookup(ifname=port):
             links.link("set", index=index, master=_index(links, switch), state="up")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-                # Disable checksum offload, so that the port sends complete checksums like a real network
-                # card. A userspace datapath on the lab host needs complete checksums.
+                # Disable checksum offload, because a userspace datapath needs complete checksums.
                 kernel.set_tx_checksum(any_socket.fileno(), port, False)
 
 

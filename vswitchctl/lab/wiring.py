@@ -160,7 +160,7 @@ def _bridge_name(number: int) -> str:
 
 
 def _port_name(wire: Wire, host: LabHost) -> str:
-    """Return the name of the underlay's port for a link of a lab host.
+    """Return the name of the bridge port that connects a lab host, such as 'link1' or 'mgmt1'.
 
     The name contains the host's number, because a host name may be too long for a device name.
     """
@@ -232,8 +232,7 @@ def _configure(host: LabHost, management_prefix: int) -> None:
             for to, via in host.routes:
                 links.route("replace", dst=to, gateway=via)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        # Disable checksum offload, so that the device sends complete checksums like a real network card. A
-        # userspace datapath on the receiving host needs complete checksums.
+        # Disable checksum offload, because the receiving host's userspace datapath needs complete checksums.
         kernel.set_tx_checksum(any_socket.fileno(), host.device, False)
 
 
@@ -278,7 +277,7 @@ def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
 
 
 def _source_address(wire: Wire, host: LabHost) -> str:
-    """Return the source address that a lab host uses on the link `wire`."""
+    """Return a lab host's management address if `wire` is 'mgmt', and otherwise its underlay address."""
     address = host.management if wire == "mgmt" else host.ip
     if address is None:
         raise UserError(

@@ -1,9 +1,8 @@
 """Announce the MAC addresses of a VM with RARP after the VM has migrated to this host.
 
-The RARP frames serve the same purpose as gratuitous ARP. The bridges of vswitchctl get the location of a
-declared MAC address from the intent database. Linux bridges and physical switches can learn the new location
-only from a frame. All bridges need a frame for the undeclared MAC addresses behind the VM's port, such as the
-addresses of nested VMs.
+Like gratuitous ARP, the frames teach Linux bridges and physical switches the VM's new location. The OVS
+bridges get the location of the VM's configured MAC addresses from the database. They need the frames only for
+learned addresses behind the VM's port, such as the addresses of nested VMs.
 """
 
 from __future__ import annotations
@@ -38,9 +37,9 @@ LOG = logging.getLogger(__name__)
 MACS_ROUTE = "/api/v1/macs"
 
 ANNOUNCED_STATES = (GuestState.RUNNING, GuestState.COMING)
-"""The states in which a VM is announced after its handover to this host.
+"""The VM states in which this host sends RARP announcements for a VM that has migrated here.
 
-The VM is announced even while it is still paused. Until the announcement, physical switches send the VM's
+The announcements are sent even while the VM is still paused. Until then, physical switches send the VM's
 frames to the source host, where the frames would be lost.
 """
 
@@ -75,11 +74,14 @@ class ArrivedVms:
 
     @property
     def waiting(self) -> bool:
-        """Return whether the learned MAC addresses of an incoming VM need periodic refreshing."""
+        """Return whether this host must keep polling a source host for an incoming VM's MAC addresses."""
         return bool(self._behind)
 
     def announce_new(self, guests: Iterable[Guest], intent: Intent) -> Mapping[_Key, int]:
-        """Announce the newly arrived VMs, and return the number of learned MAC addresses of each VM."""
+        """Send RARP announcements for the VMs that have just migrated to this host.
+
+        Return, for each VM, how many dynamically learned MAC addresses were announced.
+        """
         guests, announced = tuple(guests), {}
         if self._known is None:  # VMs that have never migrated need no announcement when the daemon starts.
             self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
@@ -123,10 +125,10 @@ class ArrivedVms:
         self._behind[_key(guest)] = _LearnedMacs(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
-        """Send the RARP frames of a VM, and return the number of learned MAC addresses among them.
+        """Send a RARP frame for each configured and each learned MAC address of a migrated VM.
 
-        The frames can be sent at once, because the VM's ports accept frames even before the VM runs on this
-        host.
+        Return the number of learned addresses. The frames can be sent at once, because the VM's ports accept
+        frames even before the VM runs on this host.
         """
         learned_macs = self._behind.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
         announce_now(self.loop, self._build_frames(guest, stored, learned_macs))

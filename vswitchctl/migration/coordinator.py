@@ -1,8 +1,8 @@
 """Coordinate the live migrations to and from this host.
 
-A thread applies the rules of `migration/state_machine.py` after each change in libvirt, the database or the
-switch. The thread then reports to the other hosts, announces arrived VMs and updates the migration history. A
-second thread transfers the connections (see `migration/incoming_connections.py`).
+A thread runs the migration state machine after each change in libvirt, the database or the switch. The thread
+then informs the other hosts, sends RARP for VMs that have arrived, and updates the migration history. A
+second thread copies the conntrack entries (see `migration/incoming_connections.py`).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
 HANDOVER_TIMEOUT = scaled(10.0)
-"""The seconds that a caller waits for the database to accept the handover of a namespace."""
+"""The timeout in seconds for recording in the database that a namespace has moved to another host."""
 
 _Keys = Set[tuple[str, str]]
 """A set of VMs and namespaces, each identified by its topology name and node name."""
@@ -69,7 +69,10 @@ class MigrationCoordinator(Watcher):
         self._worker.wake()
 
     def send(self, topology: str, node: str, to: str) -> None:
-        """Hand a local namespace over to another host. Raise Unreachable if the database does not reply."""
+        """Record in the database that a network namespace moves from this host to the host `to`.
+
+        Raise Unreachable if the database does not reply.
+        """
         key = topology, node
         with self._handed:
             self._sent[key] = to
@@ -124,7 +127,7 @@ class MigrationCoordinator(Watcher):
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
 
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
-        """Return the VMs in multi-host topologies that are relevant to this host."""
+        """Return the migration state of the VMs in multi-host topologies, as seen from this host."""
         observed = ObservedDomains() if self.loop.domains is None else self.loop.domains.read()
         last_pass = self.loop.snapshot().last_pass
         ports = {} if last_pass.ovs is None else last_pass.ovs.ofports
@@ -132,9 +135,10 @@ class MigrationCoordinator(Watcher):
         return self._machines.guests(documents, observed, desired, ports, moves, arrivals, coming)
 
     def _ask_incoming(self, guests: Collection[Guest]) -> None:
-        """Ask libvirt whether the starting domains that belong to other hosts are incoming migrations.
+        """Ask libvirt whether the VMs that are starting on this host are incoming migrations.
 
-        Knowing this early gives the daemon more time to prepare the network for these VMs.
+        Only VMs that are assigned to a different host are checked. Detecting a migration early gives the
+        daemon more time to prepare the network.
         """
         if self.loop.domains is None:
             return
@@ -164,8 +168,8 @@ class MigrationCoordinator(Watcher):
 
 
 def _ports(done: Pass) -> tuple[object, ...]:
-    """Return the existing ports and the desired ports of a reconcile pass.
+    """Return the existing and the desired OVS ports after a reconcile pass, to detect port changes.
 
-    Both objects keep their identity for as long as the ports do not change.
+    Unchanged ports are returned as the same Python objects, so callers can compare them with `is`.
     """
     return done.ovs and done.ovs.ofports, done.desired.ovs.ports

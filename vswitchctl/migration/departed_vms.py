@@ -22,8 +22,10 @@ libvirt reports the downtime shortly after a live migration, and never for a VM 
 class _OutgoingMigration:
     """The progress of a migration away from this host, with times from time.monotonic().
 
-    `ran` is when the VM was last seen running here, and `still` is when the VM was paused. `handed` is the
-    time of the handover. `cleared` is when the VM and its ports were gone from this host.
+    - `ran` is when the VM was last seen running on this host.
+    - `still` is when the VM was paused.
+    - `handed` is when the VM was handed over to the destination host.
+    - `cleared` is when the VM and its ports were gone from this host.
     """
 
     still: float
@@ -44,10 +46,10 @@ class OutgoingMigrations:
     def __init__(
         self, host: str, handover: Callable[[Move], str], paused: Callable[[str, float], int | None]
     ) -> None:
-        """Create the tracker for the outgoing migrations of `host`.
+        """Create the tracker for the migrations away from `host`.
 
-        `handover` returns the ID of a handover. `paused` returns the downtime that libvirt measured for a
-        domain (see `LibvirtDriver.paused`).
+        The callback `handover` looks up the database ID of a VM's move to another host. The callback `paused`
+        returns the downtime that libvirt measured for a VM.
         """
         self.kept: tuple[Departure, ...] = ()
         self.aborted: Queue[str] = Queue()
@@ -64,7 +66,10 @@ class OutgoingMigrations:
         return bool(self._awaiting_downtime)
 
     def begin(self, guests: Iterable[Guest]) -> None:
-        """Record which VMs are paused for a migration. Call this method before handing any VM over."""
+        """Record the time at which each outgoing VM was paused for its migration.
+
+        Call this method before the VMs are handed over to their destination hosts.
+        """
         now = time.monotonic()
         for guest in guests:
             if guest.at == self._host:
@@ -77,7 +82,7 @@ class OutgoingMigrations:
                     self._ways.pop(key, None)
 
     def _has_left(self, guest: Guest) -> bool:
-        """Return whether a VM finished its live migration before this host could hand the VM over."""
+        """Return whether libvirt has already migrated a VM away that is still assigned to this host."""
         last_running = self._last_seen_running.get((guest.topology, guest.node))
         return (
             guest.state is GuestState.ABSENT
@@ -88,7 +93,7 @@ class OutgoingMigrations:
     def update(self, guests: Iterable[Guest], moves: Iterable[Move]) -> bool:
         """Record the finished and aborted outgoing migrations, and return whether a record was added.
 
-        `moves` are the handovers that this host has just published.
+        `moves` lists the VMs that this host has reported as moved to another host.
         """
         former_count, now = len(self.kept), time.monotonic()
         while not self.aborted.empty():

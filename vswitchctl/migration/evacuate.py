@@ -22,7 +22,10 @@ NO_DESTINATION_MESSAGE = (
 
 
 class Evacuation:
-    """One evacuation of a host. Call `run` only once. Any thread may call `stop`."""
+    """Migrates all VMs and movable namespaces off a host.
+
+    Call `run` only once. Any thread may call `stop`.
+    """
 
     def __init__(
         self,
@@ -88,7 +91,7 @@ class Evacuation:
         request = MigrationRequest(to=to, **self._request.way())
         for step in self._migrate(guest, request):
             self._report_progress(guest, to, step)
-            # Repeat the abort at each progress update, because the migration may not have started earlier.
+            # Repeat the abort at each update, in case an earlier abort came before the migration began.
             if self._stopping.is_set() and step.phase != "done":
                 self._abort(guest)
 

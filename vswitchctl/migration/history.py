@@ -1,8 +1,7 @@
-"""Record the migrations to this host in the database, as events and as Prometheus metrics.
+"""Record the migrations to this host in the database, the event log and the Prometheus metrics.
 
-The migration coordinator passes in the state of the VMs and the transferred connections. Recording does not
-block, because the thread for status reports writes to the database. A migration causes no write between the
-handover and the moment when the VM resumes.
+Recording does not block, because a background thread writes to the database. A migration's record is not
+written between the VM's handover to this host and the moment when the VM resumes.
 """
 
 from __future__ import annotations
@@ -38,7 +37,10 @@ from vswitchctl.model.views.migrations import Departure, MigrationView, Outcome,
 from vswitchctl.pipeline.cookies import beginning
 
 MAX_RECORDS = 50
-"""A host keeps at most this many migration records per direction, and deletes the oldest first."""
+"""The number of incoming, and of outgoing, migrations that a host keeps in its history.
+
+The oldest records are deleted first.
+"""
 
 DEFAULT_LOSS_REASON = "rejected by the switch"
 """The reason that is recorded for a lost connection if no more specific reason is known."""
@@ -51,10 +53,13 @@ StoreRecords = Callable[[tuple[MigrationView, ...], tuple[Departure, ...]], None
 class Transfer(NamedTuple):
     """The result of copying an interface's conntrack entries from the source host of a migration.
 
-    `guest` is the topology name and node name of the VM. `lost` are the entries that are missing on this
-    host, and `why` counts the known reasons. `whole` is true for a full copy, which replaces earlier
-    transfers, and false for an incremental copy. `last` is true for the copy after the handover. The transfer
-    took `seconds` and ended at the time.monotonic() value `at`.
+    - `guest` identifies the VM as (topology name, node name).
+    - `lost` lists the entries that could not be recreated on this host.
+    - `why` counts the lost entries by reason, if the reason is known.
+    - `whole` is true for a full copy, and false for an incremental copy.
+    - `last` is true for the final copy, after the VM has moved to this host.
+    - `at` is the time.monotonic() value at which the copy ended.
+    - `seconds` is the duration of the copy.
     """
 
     guest: tuple[str, str]
@@ -70,7 +75,10 @@ class Transfer(NamedTuple):
 
 @dataclass(slots=True)
 class _ZoneConnections:
-    """The transferred connections of an interface. `left` counts the lost connections by reason."""
+    """The conntrack entries that were copied for one interface of a migrating VM.
+
+    `left` counts the entries that could not be copied, by reason.
+    """
 
     connections: set[tuple[object, ...]] = field(default_factory=set)
     left: Counter[str] = field(default_factory=Counter)
@@ -78,11 +86,15 @@ class _ZoneConnections:
 
 @dataclass(slots=True)
 class _IncomingMigration:
-    """A migration to this host, tracked until real packets have renewed all copied conntrack entries.
+    """The progress of a VM's migration to this host.
 
-    `began` is a time.monotonic() value. `taken` contains the transferred connections of each conntrack zone.
-    `unrenewed` contains the zones whose entries still await renewal. `transfers` are the transfers that
-    `record` does not include yet.
+    The migration is tracked until the VM's traffic has refreshed all conntrack entries that were copied from
+    the source host.
+
+    - `began` is the start time from time.monotonic().
+    - `taken` holds the copied entries of each conntrack zone.
+    - `unrenewed` lists the zones that have entries that are not refreshed yet.
+    - `transfers` lists the copy results that still have to be added to `record`.
     """
 
     record: MigrationView
@@ -109,8 +121,8 @@ class MigrationHistory:
     ) -> None:
         """Create the migration history of `host`.
 
-        `keep` queues all records for writing to the database, and must not block. `paused` returns the
-        downtime that libvirt measured for a domain.
+        The callback `keep` queues the records for writing to the database, and must not block. The callback
+        `paused` returns the downtime that libvirt measured for a VM.
         """
         self._host = host
         self._store = store
@@ -123,9 +135,10 @@ class MigrationHistory:
         self._handover_numbers: dict[tuple[str, str], int] | None = None
 
     def begin(self, guests: Collection[Guest]) -> None:
-        """Open or update the migration records before this host acts on the state of the VMs.
+        """Create a record for each new incoming migration, and note the progress of running migrations.
 
-        The first call reads the database, and may raise Unreachable.
+        Call this method before this host reacts to the new VM states. The first call reads the database, and
+        may raise Unreachable.
         """
         self._known()
         self._departures.begin(guests)
@@ -134,7 +147,7 @@ class MigrationHistory:
             key, move = (guest.topology, guest.node), find_last_handover(guest)
             migration, number = self._ways.get(key), 0 if move is None else move.number
             self._handover_numbers[key] = number
-            # A namespace is handed over without a prior `Arrival` report, so a new handover opens a record.
+            # A migrating namespace is not reported in advance, so its record starts when it has moved here.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
@@ -170,7 +183,7 @@ class MigrationHistory:
                 migration.record = with_step(record, Step.ANNOUNCED, _elapsed_ms(migration))
 
     def took(self, transfer: Transfer) -> None:
-        """Add a transfer of conntrack entries to the connection counts of its migration."""
+        """Update a migration's counts of copied and lost connections after a conntrack transfer."""
         migration = self._ways.get(transfer.guest)
         if migration is None:
             return
@@ -193,10 +206,11 @@ class MigrationHistory:
         expected: Collection[tuple[str, str]],
         flows: Callable[[Guest], int],
     ) -> None:
-        """Update the migration records with the transferred connections and the outcomes.
+        """Update each migration's record with its connection counts and, if it has ended, its outcome.
 
-        `moves` are the handovers that this host publishes. `expected` contains (topology, node) for the VMs
-        whose connection transfer is unfinished. `flows` counts the flows of a VM's ports.
+        - `moves` lists the VMs that this host has reported as moved to another host.
+        - `expected` lists the VMs whose conntrack entries are still being copied.
+        - `flows` is a function that counts the OpenFlow flows of a VM's ports.
         """
         records, guest_of_key = self._known(), {(guest.topology, guest.node): guest for guest in guests}
         needs_write = self._departures.update(guest_of_key.values(), moves)
@@ -214,8 +228,7 @@ class MigrationHistory:
                 }
             if migration.record != former:
                 self._publish_record(former, migration.record)
-                # Do not write to the database between the handover and the moment when the VM resumes. The
-                # write would delay the source host.
+                # Skip database writes during the VM's switchover, because they would delay the source host.
                 needs_write |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
             if not migration.record.open:
                 migration.taken = {}
@@ -237,7 +250,7 @@ class MigrationHistory:
         self._departures.aborted.put(migration)
 
     def renewed(self, zones: Collection[int]) -> None:
-        """Record that real packets have renewed all copied conntrack entries in the given zones."""
+        """Record that a migrated VM's traffic has refreshed all copied conntrack entries in `zones`."""
         for key, migration in list(self._ways.items()):
             if migration.record.open or migration.unrenewed.isdisjoint(zones):
                 continue
@@ -253,8 +266,8 @@ class MigrationHistory:
     def _known(self) -> dict[str, MigrationView]:
         """Return the records of the incoming migrations, keyed by ID.
 
-        The first call loads the records from the database, and resumes the records that were open when the
-        daemon stopped.
+        The first call loads the records from the database. It also resumes tracking the migrations that were
+        unfinished when the daemon stopped.
         """
         if self._cached_records is None:
             records, self._departures.kept = self._store.kept_migrations()
@@ -267,7 +280,10 @@ class MigrationHistory:
         return self._cached_records
 
     def _open_migration(self, guest: Guest, move: Move | None) -> _IncomingMigration:
-        """Open the record of a new incoming migration. `move` is the VM's latest handover, or None."""
+        """Start tracking a new migration to this host.
+
+        `move` is the record of the VM's latest change of host, or None if there is no record.
+        """
         source = move.host if move is not None and guest.at == self._host else guest.at
         record = MigrationView(
             began=datetime.now(UTC), id=secrets.token_hex(4), topology=guest.topology,

@@ -1,7 +1,8 @@
 """Copy conntrack entries from the source host, so that a VM's connections survive a live migration.
 
-This host fetches all entries while QEMU copies the memory, and only the changed entries after the handover.
-The transfer runs in a separate thread, so neither many entries nor a slow source host can delay the handover.
+This host fetches all entries while QEMU copies the memory. After the VM has switched to this host, only the
+changed entries are fetched. The copy runs in a separate thread, so a large conntrack table or a slow source
+host cannot delay the switchover.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 LOG = logging.getLogger(__name__)
 
 RENEWAL_CHECK_INTERVAL = 10.0
-"""The seconds between two checks whether real packets have renewed the copied conntrack entries."""
+"""How often, in seconds, to check whether traffic has refreshed a migrated VM's conntrack entries."""
 
 PEER_CLIENT_DELAY = 10.0
 """The seconds after startup at which the daemon creates its HTTP client for other hosts.
@@ -61,10 +62,12 @@ _Key = tuple[str, str]
 class _IncomingInterface:
     """An interface of an incoming VM whose conntrack entries must be copied from the source host.
 
-    `end` is the name of the interface. `emptied` is true once the entries from an earlier stay of the VM have
-    been flushed. `reading` is the ID of the last transfer, and `read` is its time.monotonic() value. `fading`
-    are the entries that expire unless they are injected again. `since` is the time of the first failed
-    transfer after the handover.
+    - `end` is the name of the interface.
+    - `emptied` is true once old entries have been flushed from the interface's conntrack zone.
+    - `reading` is the ID of the latest copy.
+    - `read` is the time of the latest copy, from time.monotonic().
+    - `fading` lists the copied entries that expire unless they are inserted again.
+    - `since` is the time at which the final copy first failed.
     """
 
     topology: str
@@ -115,10 +118,10 @@ class ConnectionReceiver:
         self._worker.close()
 
     def expect(self, guests: Collection[Guest], arrivals: Collection[Arrival]) -> None:
-        """Register the interfaces of incoming VMs for a connection transfer.
+        """Schedule the copying of conntrack entries for the VMs that are migrating to this host.
 
-        Call this method before publishing `arrivals`. After that, the source host may hand a VM over at any
-        time, even if a later step fails on this host.
+        Call this method before writing `arrivals` to the database. Once the source host sees these records,
+        it may hand a VM over at any time, even if a later step fails on this host.
         """
         expected_keys, intent = {(arrival.topology, arrival.node) for arrival in arrivals}, self.read()
         moves = {move for guest in guests for move in guest.moves}
@@ -126,8 +129,7 @@ class ConnectionReceiver:
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
-                # A migrating namespace has no `Arrival` report, because the destination host creates the
-                # namespace only after the handover.
+                # A migrating namespace is created here only after its move, so it has no arrival report.
                 last_move = max(guest.moves, key=lambda move: move.number, default=None)
                 if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
@@ -149,7 +151,7 @@ class ConnectionReceiver:
             return {(topology, split_end(end)[0]) for topology, end in self._coming}
 
     def tell(self, migrations: MigrationHistory) -> None:
-        """Pass the new transfers and the newly renewed conntrack zones to the migration history."""
+        """Report the progress of the conntrack copies since the last call to the migration history."""
         with self._lock:
             (transfers, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
         for transfer in transfers:
@@ -192,8 +194,7 @@ class ConnectionReceiver:
                 interface = self._coming.get((guest.topology, end))
                 if interface is None:
                     continue
-                # A reconcile pass empties the conntrack zone of a new port, so the transfer must wait for
-                # that pass.
+                # Copy entries only after the port's setup, because the setup flushes the conntrack zone.
                 is_ready = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
                 is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
                 if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
@@ -259,8 +260,8 @@ class ConnectionReceiver:
         table = connection_table(self.loop, self.appctl)
         if table is None:
             return None
-        # Flush the conntrack zone before contacting the source host. After a slow reply, a flush could delete
-        # connections that the VM has opened on this host in the meantime.
+        # Flush the conntrack zone before contacting the source host, which may be slow to reply.
+        # A flush after the reply could delete connections that the VM has already opened on this host.
         if not interface.emptied:
             table.empty(zone)
             interface.emptied = True
@@ -282,7 +283,11 @@ class ConnectionReceiver:
         )  # fmt: skip
 
     def _release_renewed_zones(self) -> None:
-        """Delete the temporary flows of each conntrack zone whose copied entries have all been renewed."""
+        """Delete the temporary flows for a migrated VM's connections once the flows are no longer needed.
+
+        The flows of a conntrack zone are needed until traffic has refreshed all entries that were copied into
+        the zone.
+        """
         table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
             return
