@@ -1,7 +1,7 @@
-"""Detect that the host to which a VM had migrated is dead.
+"""Detect dead hosts that still have migrated VMs assigned to them.
 
-A host is suspected if the database still assigns a VM to it, although the VM runs again on the host that the
-topology file names.
+For example, the topology file puts a VM on host A, and the VM migrates to host B. If the VM later runs on A
+while the database still assigns it to B, then B may be dead.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.time_scale import scaled
 
 HANDBACK_TIMEOUT: Final = scaled(3.0)
-"""The seconds within which a live host would hand back a VM that runs on its original host again."""
+"""The seconds to wait for another host to hand back a VM before checking if that host is dead."""
 
 
 class LostHosts:
@@ -25,9 +25,10 @@ class LostHosts:
     """
 
     def __init__(self, host: str, answers: Callable[[str], bool]) -> None:
-        """Create the detector for the local host, whose name is `host`.
+        """Create the detector of dead hosts. `host` is the name of the local host.
 
-        `answers` checks whether another host's daemon replies, and may block for several seconds.
+        The callback `answers` returns whether a given host's daemon replies. It may block for several
+        seconds.
         """
         self._host = host
         self._answers = answers
@@ -35,7 +36,7 @@ class LostHosts:
 
     @property
     def waiting(self) -> bool:
-        """Return whether a host is suspected to be dead, so that `mark_lost` must be called again."""
+        """Return whether any host is suspected to be dead and must be checked again later."""
         return bool(self._since)
 
     def mark_lost(self, guests: Iterable[Guest]) -> Iterator[Guest]:

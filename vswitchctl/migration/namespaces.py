@@ -1,7 +1,7 @@
-"""Describe migrating network namespaces as input for `migration/state_machine.py`.
+"""Determine the migration state of network namespaces that move between hosts.
 
-libvirt does not report where a namespace runs. A namespace moves only on request, and its latest handover
-determines its host.
+libvirt reports the location of VMs, but not of namespaces. A namespace moves only on request, so it is on the
+host to which it was last handed over.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ def migrating_namespaces(
 ) -> Iterator[Guest]:
     """Yield the state of each namespace that has migrated or is about to migrate.
 
-    `sent` maps (topology, node) to the requested destination host. `coming` contains the namespaces that are
-    migrating to this host. This set is needed because a namespace that has returned to its declared host has
-    no `Move` report.
-
-    `documents` are the topologies as their files declare them, and `intent` has the same topologies with the
-    migrations applied. `made` contains the links that have ports on this host.
+    - `sent` maps each departing namespace to its destination host.
+    - `coming` contains the namespaces that are migrating to this host. It is needed because `moves` omits a
+      namespace that has returned to its original host.
+    - `documents` contains the topologies as their files declare them.
+    - `intent` contains the topologies with each migrated node on its current host.
+    - `made` contains the links whose ports exist on this host.
     """
     bases_of = cache(lambda name: find_declared_switches(documents[name]))
     for name, node in sorted({(move.topology, move.node) for move in moves} | sent.keys() | coming):

@@ -40,11 +40,11 @@ REMOTE_LIBVIRT_REMEDY = (
     "libvirt daemons: 'systemctl enable --now virtproxyd-tls.socket'). Alternatively, connect over SSH "
     "with --uri qemu+ssh://"
 )
-"""The advice for a destination host whose libvirt accepts no remote connections.
+"""The advice that is shown if libvirt on the destination host accepts no remote connections.
 
-The commands stop libvirt, because systemd refuses to start a socket while its service is running (systemd,
-src/core/socket.c, socket_start). The sockets are stopped first. Otherwise the daemon's attempt to reconnect
-can start the service again.
+libvirtd must be stopped, because systemd refuses to start the TLS socket of a running service (systemd,
+src/core/socket.c, socket_start). libvirtd's sockets are stopped first, so that a connection attempt by
+vswitchctl cannot start the service again.
 """
 
 
@@ -61,11 +61,12 @@ class MigrationStarter:
         hand_over: Callable[[str, str, str], None],
         aborted: Callable[[str], None],
     ) -> None:
-        """Create the migration starter of `host`.
+        """Create the object that starts migrations away from the local host `host`.
 
-        `read` returns the topologies that have a part on this host. `domains` returns the libvirt driver, or
-        raises UserError if libvirt is not configured. `hand_over(topology, node, host)` moves a namespace to
-        another host. `aborted` receives the ID of each migration that an operator aborts.
+        - `read` returns the topologies that run on this host.
+        - `domains` returns the libvirt driver, or raises UserError if libvirt is not configured.
+        - `hand_over(topology, node, host)` moves a namespace to another host.
+        - `aborted` is called with the ID of each migration that an operator aborts.
         """
         self._host = host
         self._read = read
@@ -106,7 +107,7 @@ class MigrationStarter:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
         uri, transfer = self._migration_uris(request, hosts[request.to].address.rpartition(":")[0])
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
-        # Do not wait for a migration record, because a shut-off VM is handed over only when it starts.
+        # A shut-off VM has no migration record to wait for, because its ports move only when it starts.
         if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)

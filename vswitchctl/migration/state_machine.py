@@ -1,22 +1,26 @@
-"""Decide what a host reports about a VM in each state of a live or cold migration.
+"""Decide which reports a host writes to the shared database while a VM migrates.
 
-The reports depend only on the observed state. The result is the same regardless of which tool started the
-migration, and of which daemon was down in the meantime. A daemon therefore has no unfinished steps to resume
-or clean up.
+The hosts coordinate a live or cold migration with two kinds of reports. An `Arrival` says that the
+destination host is ready for the VM. A `Move` reassigns the VM to the destination host.
 
-An `Arrival` says that a host is ready for a VM, and a `Move` hands the VM over. The rules are:
+A normal migration has three steps:
 
-- When the VM's port exists on the destination host, that host publishes an `Arrival`. The port gets no
-  traffic yet.
+- The destination host creates the VM's port and publishes an `Arrival`. The port gets no traffic yet.
 - When the VM is paused for the switch-over, the source host publishes a `Move`. All hosts then send the VM's
   traffic to the destination host.
-- If the VM runs on the destination host without having been seen to arrive, that host publishes an `Arrival`
-  without a port. Once the VM no longer runs on the source host, the source host publishes a `Move`, and the
-  destination host creates the port.
-- After the handover, the destination host withdraws its `Arrival`.
-- If the VM runs on the source host again, the migration has failed, and the source host withdraws its `Move`.
-- If the VM's assigned host is dead and the VM runs on the host that the topology file names, the named host
-  withdraws its `Move`.
+- The destination host withdraws its `Arrival`.
+
+There are three special cases:
+
+- If the destination host notices the VM only when the VM already runs there, it publishes an `Arrival`
+  without a port. The source host publishes a `Move` once it no longer runs the VM. The destination host then
+  creates the port.
+- If the migration fails and the VM resumes on the source host, the source host withdraws its `Move`.
+- If the VM's assigned host dies, the VM may be restarted on its original host from the topology file. The
+  original host then withdraws its `Move`.
+
+The reports depend only on the observed state, regardless of which tool started the migration. A daemon that
+was down therefore has no unfinished steps to resume or clean up.
 """
 
 from __future__ import annotations
@@ -42,11 +46,13 @@ class GuestState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Guest:
-    """A VM or namespace of a multi-host topology, as this host sees it.
+    """The migration state of a VM or namespace, as this host sees it.
 
-    `home`, `base` and `domain` are the host, the bridge and the libvirt domain that the topology file
-    declares. `ported` is true if all NICs of the VM have ports on this host. `moves` and `arrivals` are the
-    migration reports of all hosts about the VM. `lost` is true if the VM's assigned host no longer replies.
+    - `home` is the VM's host according to the topology file.
+    - `base` is the VM's bridge according to the topology file.
+    - `ported` is true if all NICs of the VM have switch ports on this host.
+    - `moves` and `arrivals` are the reports that the hosts have published about the VM's migrations.
+    - `lost` is true if the VM is assigned to a host that no longer replies.
     """
 
     topology: str
@@ -67,7 +73,7 @@ class Guest:
 
 
 class DesiredReports(NamedTuple):
-    """The `Move` and `Arrival` reports that a host should have in the intent database."""
+    """The reports about departing and arriving VMs that a host should publish in the database."""
 
     moves: frozenset[Move]
     arrivals: frozenset[Arrival]
@@ -96,21 +102,21 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
-        # Keep an obsolete `Move` report while the VM is paused. Deleting the report would wake every host
-        # during the VM's downtime.
+        # The report of an earlier migration stays in the database while the VM is paused.
+        # Deleting a migration report would wake every host during the VM's downtime.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
-    # All `Move` reports of a VM depend on the first report, which comes from the VM's declared host. That
-    # host can therefore take the VM back from a dead host by withdrawing its own report.
+    # A VM counts as migrated only while its original host reports that the VM has left.
+    # The original host can take a VM back from a dead host by withdrawing its migration report.
     takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
     return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
 
 def _made_last_handover(host: str, guest: Guest) -> bool:
-    """Return whether `host` made the latest handover of the VM.
+    """Return whether `host` was the source host of the VM's latest migration.
 
-    If the VM nevertheless runs on `host`, that migration has failed.
+    If the VM still runs on `host`, that migration has failed.
     """
     last_number = max((move.number for move in guest.moves), default=0)
     return any(
@@ -119,13 +125,13 @@ def _made_last_handover(host: str, guest: Guest) -> bool:
 
 
 def _destination_candidates(host: str, guest: Guest) -> list[str]:
-    """Return the hosts to which the VM may be migrating.
+    """Return the hosts to which the VM may be migrating, based on their arrival reports.
 
-    A host without a port for the VM may only be running a clone. Such a host counts only after the VM has
-    left the source host.
+    A host without a port for the VM may only be running a clone. That host is ignored until the VM has left
+    the source host.
 
-    The reports of a dead host stay in the database. If the VM is shut off here, or if several hosts expect
-    the VM, a host therefore counts only when the VM runs on it.
+    An arrival report may be left over from a dead host. For this reason, a candidate must already run the VM
+    in two cases: if the VM is shut off here, and if there are several candidates.
     """
     is_absent = guest.state is GuestState.ABSENT
     arrivals = [
@@ -137,9 +143,9 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
 
 
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
-    """Return whether a `Move` report has no effect.
+    """Return whether this host's report of a VM's migration no longer has any effect.
 
-    A VM stays assigned to its declared host `home` unless that host has published a `Move` too.
+    Migration reports count only while the VM's original host, `home`, reports that the VM has left.
     """
     return own_move.host != home and not any(move.host == home for move in moves)
 

@@ -1,7 +1,6 @@
-"""Derive the steps and the outcome of a live migration from the state on the destination host.
+"""Record the steps and the outcome of a live migration, as the destination host observes them.
 
-Like the migration itself (see `migration/state_machine.py`), the record depends only on the observed state. A
-restarted daemon can therefore continue an unfinished record.
+The steps are derived only from the observed state, so a restarted daemon can complete an unfinished record.
 """
 
 from __future__ import annotations
@@ -50,15 +49,16 @@ def is_migrating_to(guest: Guest, host: str) -> bool:
 
 
 def find_last_handover(guest: Guest) -> Move | None:
-    """Return the handover that assigned a VM to its current host, or None if there is no such handover."""
+    """Return the report of the migration that brought a VM to its current host, or None."""
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
     return max(valid, key=lambda move: move.number, default=None)
 
 
 def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
-    """Return the migration record with the steps reached so far: port created, handed over, running.
+    """Return the migration record, updated with the steps that the VM has reached.
 
-    The steps of the connection transfer are added separately.
+    The possible steps are: the VM's port exists, the source host has handed the VM over, and the VM is
+    running. The steps that copy conntrack entries are recorded separately.
     """
     if guest.ported:
         record = with_step(record, Step.PORT_MADE, ms)
@@ -114,7 +114,7 @@ def _with_failure(record: MigrationView, outcome: Outcome, reason: str) -> Migra
 
 
 def migration_events(former: MigrationView | None, after: MigrationView) -> Iterator[NewEvent]:
-    """Yield an event for each step or failure that a migration record has gained since `former`."""
+    """Compare two versions of a migration record, and yield an event for each new step or failure."""
     fields = {
         "migration": after.id, "domain": after.domain, "from": after.from_host, "to": after.to_host
     }  # fmt: skip

@@ -1,7 +1,7 @@
-"""Describe the VMs of multi-host topologies as input for `migration/state_machine.py`.
+"""Determine the migration state of each VM in the topologies that span several hosts.
 
-The VMs are listed at each step of a switch-over, so the listing must be fast. The data from a topology file
-is cached until the file changes, and VMs that are irrelevant to this host are skipped.
+This code must be fast, because it runs at each step of a migration's switch-over. It caches the data from
+each topology file until the file changes, and skips VMs that involve only other hosts.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ class _DeclaredVm(NamedTuple):
 
 
 class VmStateReader:
-    """Lists the VMs that are or were relevant to a host. This class is not thread-safe.
+    """Reads the migration state of a host's current and former VMs. This class is not thread-safe.
 
-    A VM is relevant if its topology file, libvirt or a migration report associates the VM with the host.
+    A VM is included if the topology file, libvirt or a migration report associates the VM with the host.
     """
 
     def __init__(self, host: str) -> None:
@@ -60,11 +60,12 @@ class VmStateReader:
         arrivals: Collection[Arrival],
         coming: Set[_Key],
     ) -> list[Guest]:
-        """Return the migration state of each VM that is relevant to this host.
+        """Return the migration state of each VM that is on this host, is arriving, or has left.
 
-        `documents` are the topologies as their files declare them. `desired` are the ports that this host
-        should have, and `ports` are the ports that exist. `coming` contains the VMs with an unfinished
-        migration to this host.
+        - `documents` contains the topologies as their files declare them.
+        - `desired` contains the switch ports that this host should have.
+        - `ports` contains the switch ports that exist.
+        - `coming` contains the VMs with an unfinished migration to this host.
         """
         self._declared = {
             name: self._declared.get(name) or Latest(_declared, layout_parts)

@@ -39,7 +39,7 @@ FlowValue = bytes
 FlowTable = dict[FlowKey, FlowValue]
 
 Entry = tuple[FlowKey, FlowValue]
-"""A (key, value) item of a `FlowTable`, given either as a `Flow` or as a plain tuple."""
+"""One encoded OpenFlow flow as a (key, value) pair, either a `Flow` or a plain tuple."""
 
 
 class Flow(NamedTuple):
@@ -72,10 +72,10 @@ def cookie(value: FlowValue) -> int:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """The flows of a bridge, divided into groups (parts) so that changes are found quickly.
+    """The flows of a bridge, stored as many small dictionaries so that changes are found quickly.
 
-    An unchanged part stays the same Python object from one compilation to the next. The mapping interface
-    shows the flows of all parts, which are merged on first use.
+    When the flows are regenerated, each unchanged dictionary is reused and does not need to be compared.
+    Callers can read the class as a single mapping of all flows, which is merged on first use.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -98,7 +98,7 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return table
 
     def entries(self) -> Iterator[Entry]:
-        """Iterate over all flows in the order of the merged table `whole`, without building that table."""
+        """Iterate over all flows of the bridge in order, without merging them into one dictionary."""
         return chain.from_iterable(part.items() for parts in self.apps.values() for part in parts.values())
 
     def free_whole(self) -> None:
@@ -123,19 +123,19 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     __hash__ = None  # type: ignore[assignment]
 
     def owned(self, owners: AbstractSet[bytes]) -> int:
-        """Count the flows whose cookie starts with one of the prefixes in `owners`.
+        """Count the flows that belong to the given topology objects, such as interfaces or ACLs.
 
-        `pipeline.cookies.beginning` returns the prefix of a topology object. Only the first flow of each
-        group is examined, because all flows of a group belong to the same object.
+        `owners` contains the cookie prefixes of these objects, from `pipeline.cookies.beginning`. Flows are
+        stored in batches that each belong to one object, so only the first cookie of each batch is checked.
         """
         parts = (part for parts in self.apps.values() for part in parts.values() if part)
         return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """Return the old and the new flows of every flow group that has changed since `before`.
+        """Compare this flow table with an earlier version, and return (old flows, new flows).
 
-        Groups are compared by object identity, and an unchanged OpenFlow app is skipped entirely. The flows
-        of unchanged groups are never read.
+        Flows are stored in batches, and the result covers only the batches that changed. A batch that is the
+        same Python object in both versions is skipped without reading its flows.
         """
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}

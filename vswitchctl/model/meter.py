@@ -40,15 +40,15 @@ SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
 
 PACKET_IN_SLOT = 7
-"""The offset, within a block of meter IDs, of the meter that limits a tenant's packet-in messages.
+"""Meter IDs come in blocks of eight. This offset in a block is reserved for packet-in limits.
 
-The block number is the tag of one of the tenant's networks.
+Each tenant has one packet-in meter. Its block number is the lowest VLAN tag of the tenant's networks.
 """
 
 NUMBERS = range(len(OURS) // SLOTS)
-"""The numbers of the meter ID blocks that can be assigned to interfaces and uplinks.
+"""The valid block numbers. Each rate-limited interface or uplink gets a block of eight meter IDs.
 
-Each topology can use the whole range, because a bridge belongs to only one topology.
+Different topologies can use the same block numbers, because they never share a bridge.
 """
 
 
@@ -61,7 +61,11 @@ class Meter(NamedTuple):
 
 
 def meter_id(number: int, slot: int) -> int:
-    """Return the meter ID at offset `slot` (0 to 7) in the ID block `number` of an interface or uplink."""
+    """Return the OpenFlow meter ID for one rate limit of an interface or uplink.
+
+    Each interface or uplink has a block of eight IDs. `number` identifies the block, and `slot` is the offset
+    within the block (0 to 7).
+    """
     return OURS.start + number * SLOTS + slot
 
 
@@ -75,9 +79,10 @@ def limits_packet_ins(identifier: int) -> bool:
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
-    """Return the meters, except the tenants' packet-in meters whose ids the datapath does not accept.
+    """Return the meters without any per-tenant packet-in meter whose ID is too high for the datapath.
 
-    Flows still work without such a meter. The bridge's meter for controllers then limits their packet-ins.
+    The flows of an affected tenant still work. The bridge's shared controller meter then limits the tenant's
+    packet-in messages.
     """
     if highest_id >= OURS.stop:
         return meters

@@ -61,15 +61,15 @@ __all__ = [
 
 
 class Membership(NamedTuple):
-    """A port's membership in one network.
+    """The settings with which a switch port carries one virtual network.
 
     - `tag` identifies the network in OpenFlow registers.
     - `vid` is the VLAN ID on the wire, or None for untagged frames.
-    - `flood` is true if the port is in the network's broadcast tree.
+    - `flood` is true if the network's broadcasts are flooded to the port.
     - `learn` enables MAC learning on the port, for at most `limit` addresses.
     - `vni` is the network's VNI, or None if the port is not a tunnel.
-    - `mesh` is the 1-based number of the port's overlay, or 0 if the port is in no overlay.
-    - `gateway` is true if the port leads to a physical LAN on which vswitchctl provides a `LanGateway`.
+    - `mesh` identifies the full mesh of tunnels that the port belongs to, or is 0 for none.
+    - `gateway` is true if the port leads to a physical LAN on which vswitchctl acts as the gateway.
     """
 
     tag: int
@@ -83,9 +83,9 @@ class Membership(NamedTuple):
 
 
 SERVICE = 0xFF
-"""The reserved overlay number (`mesh`) for frames to and from a network's DHCP and DNS service.
+"""A reserved overlay ID that marks the frames to and from a network's DHCP and DNS service.
 
-Such frames are never forwarded to another bridge.
+Frames with this ID are never forwarded to another bridge.
 """
 
 Prefix = tuple[int, int]
@@ -93,11 +93,12 @@ Prefix = tuple[int, int]
 
 
 class AllowedSource(NamedTuple):
-    """A source MAC address that port security allows, with the IP prefixes that it may send from.
+    """A source MAC address that port security allows, with its allowed source IP addresses.
 
-    The prefixes do not overlap. If no IP address is declared, `any_address` is true, and `ipv4` and `ipv6`
-    are empty. `routers` lists the interface's own addresses as (IP version, address), which VRRP
-    advertisements may use with this MAC address.
+    - `ipv4` and `ipv6` contain the allowed prefixes, which do not overlap.
+    - `any_address` is true if the topology declares no IP address. Both prefix lists are then empty.
+    - `routers` lists the interface's own addresses as (IP version, address). They are allowed as the source
+      of VRRP advertisements from this MAC address.
     """
 
     mac: int
@@ -108,7 +109,7 @@ class AllowedSource(NamedTuple):
 
 
 class PortSecurity(NamedTuple):
-    """The anti-spoofing settings of the interface `owner`, with a `sources` entry per MAC address."""
+    """The anti-spoofing settings of an interface, including its allowed source addresses."""
 
     owner: Owner
     sources: tuple[AllowedSource, ...]
@@ -127,14 +128,14 @@ class AddressTerm:
 
 @dataclass(frozen=True, slots=True)
 class AclRule:
-    """An ACL rule in the form from which flows are generated.
+    """An ACL rule, prepared for conversion to OpenFlow flows.
 
-    - `place` is the rule's sequence number in its ACL (see `intent/rule_places.py`).
-    - `position` orders the rule among the rules of all ACLs in its `AclSet`, starting at 0.
+    - `place` is the rule's sequence number within its own ACL.
+    - `position` is the rule's 0-based index in the evaluation order of all ACLs of the interface.
     - `families` contains the IP versions that the rule can match.
     - `protocol`, `peers` and `ports` match everything if they are None.
-    - `conjunction` is an ID that is unique in the topology. It is used for a conjunctive match if the rule
-      has many peers and many ports.
+    - `conjunction` is the ID for a conjunctive match, which is used if the rule has many addresses and many
+      ports. The ID is unique in the topology.
     - `reject` is true if the sender of a denied packet gets a TCP reset or an ICMP error.
     - `log` is true if the daemon receives a copy of matching packets.
     """
@@ -188,7 +189,7 @@ class Coverage(NamedTuple):
 class AclSet:
     """The combined rules of an interface's ACLs, in evaluation order.
 
-    `number` is a 32-bit ID that depends only on the names of the ACLs. `owner` is the first ACL.
+    `number` is a 32-bit ID that is derived from the names of the ACLs. `owner` names the first of these ACLs.
     """
 
     number: int
@@ -208,7 +209,7 @@ class AclSet:
 
 
 class PortAcl(NamedTuple):
-    """The ACL settings of a port: its conntrack zone, its `AclSet` number and the filtered directions."""
+    """The ACL settings of a port: its conntrack zone, its rule set's ID and the filtered directions."""
 
     owner: Owner
     zone: int
@@ -217,7 +218,10 @@ class PortAcl(NamedTuple):
 
 
 class Limit(NamedTuple):
-    """A rate per second and a burst size, both in kilobits (1000 bits) or both in packets."""
+    """A rate limit and its burst size, either in kbit/s and kbit, or in packets/s and packets.
+
+    One kbit is 1000 bits.
+    """
 
     rate: int
     burst: int
@@ -227,11 +231,13 @@ class Limit(NamedTuple):
 class PortLimits:
     """The rate limits and QoS settings of a port. Each limit is an OpenFlow meter, or None if unset.
 
-    - `number` determines the IDs of the port's meters.
-    - The `_from` limits apply to traffic from the attached device, and the `_to` limits to traffic to it.
-    - `rate_from` and `rate_to` are in kilobits. All other limits are in packets.
+    - `number` identifies the block of meter IDs that is reserved for the port.
+    - `rate_from` and `packets_from` limit the traffic that the attached device sends.
+    - `rate_to` and `packets_to` limit the traffic that the attached device receives.
     - `dscp` is the DSCP value to set (0 to 63), or None to leave packets unchanged.
-    - `queue` is the queue that the port's traffic uses on egress ports with queues. 0 is the default queue.
+    - `queue` is the ID of the egress queue for the traffic that the device sends. 0 is the default queue.
+
+    `rate_from` and `rate_to` count kilobits. The remaining limits count packets.
     """
 
     owner: Owner
@@ -256,10 +262,13 @@ class PortLimits:
 
 
 class VlanHandover(NamedTuple):
-    """The OpenFlow ports between which the frames of a VLAN interface are tagged and untagged.
+    """The two OpenFlow ports that connect a VLAN interface, such as 'eth0.101', to its parent.
 
-    `device` is the TAP or veth port that carries the tagged frames. `far` is the peer of the VLAN interface's
-    patch port, and is on the same bridge.
+    The VLAN interface is implemented as a pair of patch ports on one bridge. Flows add or remove the VLAN tag
+    as frames pass between these ports:
+
+    - `device` is the parent's TAP or veth port, which carries tagged frames.
+    - `far` is the peer of the VLAN interface's patch port, which carries untagged frames.
     """
 
     device: int
@@ -268,9 +277,10 @@ class VlanHandover(NamedTuple):
 
 
 class VlanResponder(NamedTuple):
-    """The VLANs in which an uplink replies to the probes of the other hosts on its physical LAN.
+    """The settings with which an uplink replies when other hosts test VLAN connectivity on the LAN.
 
-    `station` identifies the uplink in the MAC addresses of probes. In `vids`, None stands for no tag.
+    - `station` is the uplink's ID, which is embedded in the MAC addresses of the test frames.
+    - `vids` lists the VLAN IDs in which the uplink replies. None stands for untagged frames.
     """
 
     station: int
@@ -278,12 +288,14 @@ class VlanResponder(NamedTuple):
 
 
 class SwitchPort(NamedTuple):
-    """A port with an OpenFlow number, and the networks that the port belongs to.
+    """An OpenFlow port of a bridge, with the networks that it carries and its policies.
 
-    `endpoint` is set if exactly one declared endpoint is behind the port. `security` says what the port may
-    send, and None allows everything. `vlan` is the VLAN of a VLAN interface. `native` is the only port to
-    which untagged frames are forwarded, or None if these frames belong to a network. `outside` is set for an
-    uplink. `responder` is set if the uplink shares a physical LAN with another uplink.
+    - `endpoint` is true if the port leads to exactly one declared interface of a VM or namespace.
+    - `security` holds the anti-spoofing settings. None allows all traffic.
+    - `vlan` is set if the port represents a VLAN interface, such as 'eth0.101'.
+    - `native` is the output port for all untagged frames, or None if they belong to a virtual network.
+    - `outside` is true for an uplink.
+    - `responder` lets an uplink reply to VLAN test frames. It is set if several uplinks share a LAN.
     """
 
     ofport: int
@@ -298,10 +310,10 @@ class SwitchPort(NamedTuple):
     outside: bool = False
     responder: VlanResponder | None = None
     interface: Interface | None = None
-    """The endpoint's interface as the topology declares it. An app can read any key of the interface."""
+    """The topology file's settings for the attached interface. OpenFlow apps can read all of them."""
 
     def __hash__(self) -> int:
-        """Hash the port without its interface, which may contain dictionaries."""
+        """Hash the port. The `interface` field is left out, because it may hold unhashable values."""
         return hash((self.ofport, self.owner))
 
 
@@ -316,11 +328,10 @@ class KnownMac(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SentOn:
-    """A forwarding entry for a VM that is migrating to this host.
+    """A forwarding entry that delivers relayed frames to a VM that is migrating to this host.
 
-    The VM already has the local port `ofport`, but is still assigned to the source host's bridge. `link` is
-    the port that leads to that bridge. Frames for the VM that arrive on `link` go to the local port, because
-    the source host has relayed them.
+    The VM is still registered on the source host, which relays the VM's frames to this host. The frames
+    arrive on the port `link`, and are sent to the VM's new local port `ofport`.
     """
 
     tag: int
@@ -348,11 +359,13 @@ class KnownAddress(NamedTuple):
 class SwitchNetwork:
     """The forwarding settings of a network on one bridge.
 
-    - `learns` is true if the network needs MAC learning, because it may contain undeclared endpoints.
+    - `learns` is true if the network needs MAC learning, because it may contain undeclared devices.
+    - `flood` lists the ports to which broadcasts are flooded.
     - `ageing` is the number of seconds after which an idle learned MAC address expires.
     - `gateway` is the MAC address of the gateway, or None if the network has no router.
-    - `apart` lists the flood ports that lead to rate limits on another bridge.
-    - `split` pairs each overlay number with the flood ports for frames from that overlay (split horizon).
+    - `apart` lists the ports behind which another bridge applies rate limits to flooded frames.
+    - `split` contains (overlay ID, ports) pairs for split horizon. A frame from that overlay is flooded only
+      to those ports.
     """
 
     tag: int
@@ -370,9 +383,10 @@ class SwitchNetwork:
 class RoutedNetwork:
     """A network that is connected to a router.
 
-    `mac` is the MAC address of the gateway. `gateways` contains (IP version, address) pairs, and `subnets`
-    contains (IP version, prefix) pairs. `mtu` is the size limit for packets that are routed into the network,
-    or 0 if no oversized packet can reach the router.
+    - `mac` is the router's MAC address in the network.
+    - `gateways` contains the router's addresses as (IP version, address).
+    - `subnets` contains the network's subnets as (IP version, prefix).
+    - `mtu` limits the size of packets routed into the network. It is 0 if no packet can be too large.
     """
 
     tag: int
@@ -395,7 +409,7 @@ class Neighbour:
 
 
 CONNECTED_ROUTE = 0
-"""The route number of a NAT router's implicit routes to the subnets of its outside network."""
+"""The ID of a NAT router's directly connected outside routes. Static routes are numbered from 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -421,10 +435,12 @@ class SwitchRoute:
 
 @dataclass(frozen=True, slots=True)
 class FloatingRange:
-    """A range of virtual IPs in a routed network, whose current MAC addresses the switch learns.
+    """A range of virtual IPs, such as VRRP addresses, that can move between interfaces.
 
-    `gateway` is the source IP address of ARP and neighbour discovery requests. `mac` belongs to the interface
-    that declares the IP address, and is used until a MAC address is learned.
+    The switch learns the current MAC address of each virtual IP.
+
+    - `gateway` is the source IP address of the switch's ARP and neighbour discovery requests.
+    - `mac` is used until a MAC address is learned. It belongs to the interface that declares the IP address.
     """
 
     tag: int
@@ -469,14 +485,15 @@ class NextHop:
 
 @dataclass(frozen=True, slots=True)
 class NextHopProbe:
-    """The data that a bridge needs to check whether a next hop of the router `owner` replies.
+    """The data that a bridge needs to check whether a router's next hop is reachable.
 
-    - `gateway` is the source of the requests, as (IP address, MAC address).
-    - `end` is the uplink or the endpoint at which the next hop is located. For a virtual IP, `end` is empty
-      and the requests are flooded.
-    - `ofport` is the port that leads to `end`, or 0 if that port does not exist.
-    - `mac` is the declared MAC address of the next hop, or 0.
-    - `learned` is set if the bridge learns the MAC address from an uplink.
+    - `owner` identifies the router.
+    - `gateway` is the source of the probes, as (IP address, MAC address).
+    - `end` names the uplink or interface that leads to the next hop. It is empty for a virtual IP, whose
+      probes are flooded.
+    - `ofport` is the output port for the probes, or 0 if that port does not exist.
+    - `mac` is the next hop's MAC address from the topology, or 0.
+    - `learned` is set if the bridge learns the next hop's MAC address from an uplink.
     - `sources` lists the MAC addresses that may announce the next hop's IP address.
     """
 
@@ -496,9 +513,10 @@ class NextHopProbe:
 
 @dataclass(frozen=True, slots=True)
 class SwitchRouter:
-    """The instance of a distributed router on a bridge where packets enter the router's networks.
+    """One bridge's copy of a distributed router, with its networks, routes and neighbours.
 
-    `number` is a 32-bit ID that depends only on the name of the router.
+    Each packet is routed on the first bridge that it enters. `number` is a 32-bit ID that is derived from the
+    router's name.
     """
 
     number: int
@@ -512,16 +530,20 @@ class SwitchRouter:
 
 @dataclass(frozen=True, slots=True)
 class LanGateway:
-    """The gateway of a network on the physical LAN behind the uplink port `ofport`.
+    """The gateway that vswitchctl provides to the devices on a physical LAN.
 
-    - `gateway` is the MAC address that the gateway has on all bridges.
-    - `mac` is the MAC address that this host uses for the gateway on the LAN.
+    One host is the active gateway at a time, and the remaining hosts are on standby.
+
+    - `ofport` is the uplink port that leads to the LAN.
+    - `gateway` is the gateway's MAC address inside the virtual network.
+    - `mac` is the gateway's MAC address on the LAN, which is specific to this host.
     - `addresses` contains the gateway's addresses as (IP version, address).
-    - `before` contains the heartbeat IDs of the hosts with a higher priority, and is None if this host cannot
-      become active (see `features/lan/failover_order.py`).
-    - `answers` is true if this host is the active gateway host.
-    - `pool` contains the NAT addresses for which the active gateway host also replies.
-    - `own` contains the floating IPs that this host serves, and `others` the floating IPs of other hosts.
+    - `before` contains the heartbeat IDs of the hosts with a higher failover priority. It is None if this
+      host cannot become active (see `features/lan/failover_order.py`).
+    - `answers` is true if this host is active.
+    - `pool` contains the NAT addresses for which the active host replies to ARP requests.
+    - `own` contains the floating IPs that this host serves.
+    - `others` contains the floating IPs that other hosts serve.
     """
 
     owner: Owner
@@ -585,9 +607,10 @@ class SwitchService:
 class NatHop(NamedTuple):
     """A next hop of a NAT router, which this bridge reaches through the port `ofport`.
 
-    `mac` is the placeholder destination MAC address of packets that still need translation. `onward` is the
-    destination MAC address after translation. `asked` is true if `onward` identifies a `NextHop`, whose real
-    MAC address this bridge resolves.
+    - `mac` is the placeholder destination MAC address that packets have before NAT.
+    - `onward` is the destination MAC address that packets get after NAT.
+    - `asked` is true if the bridge must resolve the next hop with ARP. In that case, `onward` is a
+      placeholder for the resolved MAC address.
     """
 
     mac: int
@@ -597,11 +620,13 @@ class NatHop(NamedTuple):
 
 
 class FloatingNat(NamedTuple):
-    """A floating IP, which maps the outside address `address` to the inside address `inner`.
+    """A floating IP: one-to-one NAT between the outside `address` and the inside address `inner`.
 
-    The host through which the interface's packets leave performs the translation. `elsewhere` is that host's
-    MAC address on the physical LAN, or 0 for the local host. If the interface is also the target of a port
-    forward, `pooled` is true, and the source NAT host performs the translation instead.
+    Normally, NAT is done by the host where the packets leave for the physical LAN.
+
+    - `elsewhere` is that host's MAC address on the LAN, or 0 if it is the local host.
+    - `pooled` is true if a port forward targets the same interface. The host that does the router's source
+      NAT then translates the floating IP instead.
     """
 
     number: int
@@ -612,10 +637,11 @@ class FloatingNat(NamedTuple):
 
 
 class ForwardNat(NamedTuple):
-    """A port forward in the form from which flows are generated.
+    """A port forward (DNAT rule), prepared for conversion to OpenFlow flows.
 
-    `protocol` is the IP protocol number. `ports` contains (value, mask) pairs. `targets` contains (address,
-    port) pairs, in which port 0 leaves the port unchanged.
+    - `protocol` is the IP protocol number.
+    - `ports` contains the outside ports to match, as (value, mask) pairs.
+    - `targets` contains the inside (address, port) pairs. Port 0 keeps the packet's destination port.
     """
 
     number: int
@@ -627,20 +653,21 @@ class ForwardNat(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchNat:
-    """The NAT settings of a router on a bridge where packets enter or leave the outside network.
+    """The data from which one bridge's NAT flows for a router are generated.
 
-    - `router` is the router's ID. `outer` is the ID of the pseudo-router for the outside network.
+    - `router` is the router's ID.
+    - `outer` is a second router ID, which stands for the outside network in the flows.
     - `tag` identifies the outside network, and `gateway` is the MAC address of that network's gateway.
     - `zone` is the conntrack zone of the translated connections.
     - `pool` is the source NAT range for interfaces without a floating IP.
-    - `prefixes` covers all outside addresses of the router. `single` lists these addresses individually,
-      except the gateway addresses.
-    - `lan` is true if several hosts are on the physical LAN of the outside network.
-    - `host` is the LAN MAC address of the host that performs source NAT and port forwarding, or 0 if every
-      host does. `answers` is true if the local host has this role.
-    - `inside` lists the prefixes behind the router, which are invalid as source addresses from outside.
-    - `unassigned` lists the floating IPs that match no VM, each with its 1-based position in the file.
-    - `missing_modules` contains the kernel modules of NAT helpers that the datapath lacks.
+    - `prefixes` contains all outside addresses of the router, as CIDR prefixes.
+    - `single` lists the outside addresses one by one, without the gateway addresses.
+    - `lan` is true if the outside network is a physical LAN with several hosts.
+    - `host` is the LAN MAC address of the host that does source NAT and port forwarding, or 0 if all do.
+    - `answers` is true if the local host does source NAT and port forwarding.
+    - `inside` lists the inside prefixes. Packets from outside must not have these source addresses.
+    - `unassigned` lists the floating IPs without a VM, each with its 1-based position in the topology file.
+    - `missing_modules` contains the NAT helper modules that the kernel lacks.
     """
 
     router: int
@@ -664,7 +691,11 @@ class SwitchNat:
 
 
 class Underlay(NamedTuple):
-    """The settings of an underlay bridge: the NIC's port, and the tunnels' IP versions and UDP ports."""
+    """The settings of an underlay bridge, which carries a host's tunnel traffic.
+
+    `ofport` is the OpenFlow port of the NIC. `versions` and `udp_ports` list the IP versions and the UDP
+    ports that the tunnels use.
+    """
 
     ofport: int
     versions: tuple[int, ...]
@@ -672,7 +703,10 @@ class Underlay(NamedTuple):
 
 
 class TunnelPacket(NamedTuple):
-    """The destination MAC, IP version and UDP port of packets that the userspace datapath decapsulates."""
+    """The header fields by which the userspace datapath recognises a tunnel packet to decapsulate.
+
+    The fields are the destination MAC address, the IP version and the UDP port.
+    """
 
     mac: int
     version: int
@@ -680,7 +714,11 @@ class TunnelPacket(NamedTuple):
 
 
 class TunnelGuard(NamedTuple):
-    """The tunnel packets to block in all networks, except the networks whose tags are in `exempt`."""
+    """A filter that drops forged VXLAN and Geneve packets inside virtual networks.
+
+    `exempt` contains the VLAN tags of the networks that may carry genuine tunnel packets, and are not
+    filtered.
+    """
 
     packets: tuple[TunnelPacket, ...]
     exempt: frozenset[int]
@@ -719,4 +757,7 @@ class Switch:
     tunnel_guard: TunnelGuard | None = None
     next_hop_probes: tuple[NextHopProbe, ...] = ()
     features: Mapping[str, Any] = field(default_factory=lambda: NO_FEATURE_RESULTS, hash=False)
-    """The `CompileHooks.result` of each feature that has a result for this bridge, by the feature's name."""
+    """Additional data that feature modules have computed for this bridge, by feature name.
+
+    Each value comes from the feature's `CompileHooks.result`.
+    """

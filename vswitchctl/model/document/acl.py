@@ -72,7 +72,10 @@ def _parse_protocol(value: Any) -> int | str:
 
 
 def _expand_peer(value: Any) -> Any:
-    """Expand the short form of an ACL peer (an IP address, a subnet or 'any') to a mapping."""
+    """Expand the short form of an ACL rule's source or destination to a mapping.
+
+    For example, '10.1.0.0/24' becomes {'cidr': '10.1.0.0/24'}, and 'any' becomes {}.
+    """
     if isinstance(value, list | tuple):
         raise ValueError(
             "a rule can have only one peer; write a separate rule for each peer, or put the peers into "
@@ -157,7 +160,7 @@ class Peer(BaseModel):
 
     @property
     def named(self) -> dict[str, str]:
-        """Return the peer's keys that are set, with their values. An empty result means any peer."""
+        """Return what the ACL peer matches, such as {'network': 'red-web'}, or {} for any peer."""
         values_by_key = {
             "cidr": self.cidr,
             "network": self.network,
@@ -173,7 +176,7 @@ AnyPeer = Annotated[Peer, BeforeValidator(_expand_peer)]
 MAX_LOG_RATE = 1000
 """The maximum log rate of an ACL rule, in lines per second.
 
-The limit equals the number of packets per second that a bridge sends to the daemon for one tenant.
+A higher rate would have no effect, because a bridge limits each tenant's packet-in messages to this rate.
 """
 
 

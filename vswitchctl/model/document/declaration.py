@@ -1,8 +1,7 @@
-"""Declare a key of the topology file with `key()`, and read the declarations of a model.
+"""Define the YAML keys of the topology file with `key()`, and look up these definitions.
 
-The declaration determines how a key is stored, and provides the key's JSON Schema, reference page and error
-messages. The declaration also states which release the hosts need for the key. See
-docs/design/topology-keys.md.
+A key's definition is the source of its storage format, JSON Schema, documentation and error messages. It also
+names the oldest vswitchctl release that supports the key. See docs/design/topology-keys.md.
 """
 
 from __future__ import annotations
@@ -23,9 +22,9 @@ Model = type[BaseModel]
 
 @dataclass(frozen=True)
 class Quantity:
-    """The noun and the unit that describe a numeric value in error messages, such as 'an MTU'.
+    """The wording that error messages use for a numeric setting: a noun and a unit.
 
-    Attach a `Quantity` to a type with `Annotated`.
+    An example is `Annotated[int, Quantity("a MAC ageing time", "seconds")]`.
     """
 
     noun: str = "a number"
@@ -34,7 +33,7 @@ class Quantity:
 
 @dataclass(frozen=True, eq=False)
 class KeyOptions:
-    """The arguments of `key()` that pydantic does not use."""
+    """vswitchctl's own metadata for a key of the topology file, such as examples and JSON Schema."""
 
     since: Release | None = None
     since_if: Callable[[Any], bool] | None = None
@@ -86,11 +85,12 @@ def key(
 
 
 class DeclaredKey:
-    """The declaration of one key of the topology file, with properties derived from the key's type.
+    """The definition of one key of the topology file, including its default value and its type.
 
-    `containers` lists the container types in the type annotation, outermost first. `models` lists the
-    pydantic models in the annotation. For `dict[Name, tuple[Rule, ...]]`, `containers` is `(dict, tuple)` and
-    `models` is `(Rule,)`.
+    For a key of the type `dict[Name, tuple[Rule, ...]]`:
+
+    - `containers` is `(dict, tuple)`, which are the container types from the outside inwards.
+    - `models` is `(Rule,)`, which is the nested pydantic model.
     """
 
     def __init__(self, name: str, field: FieldInfo) -> None:
@@ -116,7 +116,7 @@ class DeclaredKey:
 
 
 def _flatten_type(annotation: Any) -> Iterator[Any]:
-    """Yield the classes, validators and constraints of a type, from the outside inwards."""
+    """Yield every class, validator and constraint in a nested type annotation, outermost first."""
     origin = get_origin(annotation)
     if isinstance(annotation, FieldInfo):
         yield from annotation.metadata
@@ -128,7 +128,7 @@ def _flatten_type(annotation: Any) -> Iterator[Any]:
 
 @cache
 def declared_keys(model: Model) -> Mapping[str, DeclaredKey]:
-    """Return the keys of a model by name, in the order of their declaration."""
+    """Return the definition of each field of a pydantic model, by name and in declaration order."""
     return {name: DeclaredKey(name, field) for name, field in model.model_fields.items()}
 
 

@@ -46,12 +46,15 @@ def next_hop_mac(topology: str, network: str, address: str) -> str:
 
 
 def nat_host_mac(topology: str, network: str) -> str:
-    """Return the MAC address at which a network's source NAT host is reached on the physical LAN."""
+    """Return the MAC address, on the physical LAN, of the host that does source NAT for a network."""
     return derived_mac(topology, f"nat-host::{network}")
 
 
 def nat_hop_mac(topology: str, router: str, address: str) -> str:
-    """Return the placeholder next-hop MAC address that marks routed packets as still needing NAT."""
+    """Return a placeholder MAC address for a next hop of a NAT router.
+
+    A routed packet has this destination MAC address until NAT has translated the packet.
+    """
     return derived_mac(topology, f"nat::{router}::{address}")
 
 
@@ -61,7 +64,7 @@ def probe_mac(topology: str, host: str) -> str:
 
 
 def vlan_probe_station(topology: str, uplink: str) -> int:
-    """Return the 32 bits that identify an uplink in the MAC addresses of VLAN probes."""
+    """Return a 32-bit ID for an uplink, which is embedded in the MAC addresses of VLAN test frames."""
     return int.from_bytes(hashlib.blake2b(f"{topology}/{uplink}".encode(), digest_size=4).digest())
 
 

@@ -13,14 +13,14 @@ IFNAME_MAX: Final = 15
 
 @lru_cache(maxsize=1 << 16)
 def device_name(topology: str, text: str, peer: str) -> str:
-    """Return a stable device name of at most 15 characters: a readable start, and a hash of all arguments."""
+    """Build a stable device name of at most 15 characters from the start of `text` and a hash."""
     digest = hashlib.blake2b(f"{topology}/{text}/{peer}".encode(), digest_size=4).hexdigest()[:6]
     readable = re.sub(r"[^A-Za-z0-9]", "", text)[: IFNAME_MAX - 7] or "v"
     return f"{readable}-{digest}"
 
 
 def underlay_bridge(device: str) -> str:
-    """Return the name of the bridge for an underlay device, which carries the tunnels to other hosts."""
+    """Return the name of the bridge for the NIC that carries the tunnel traffic to other hosts."""
     return device_name("", "underlay", device)
 
 

@@ -257,9 +257,10 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Remove 'auto' from the `ip` list, and set the field `chosen` to request automatic addresses.
+        """Convert `ip: auto` into an internal request for automatic IP addresses.
 
-        The automatic addresses are added to `chosen` later, when they are allocated.
+        The keyword 'auto' is removed from `ip`. The field `chosen` is initialised instead, and later receives
+        the allocated addresses.
         """
         if not isinstance(data, Mapping) or "ip" not in data:
             return data

@@ -11,7 +11,7 @@ from pydantic import BeforeValidator
 DEFAULT_LEASE_TIME: Final = "1h"
 
 MIN_SECONDS: Final = 120
-"""The minimum lease time. dnsmasq silently raises shorter times (dnsmasq(8), --dhcp-range)."""
+"""The minimum lease time. dnsmasq silently extends shorter leases (dnsmasq(8), --dhcp-range)."""
 
 MAX_SECONDS: Final = 365 * 86400
 
@@ -20,7 +20,7 @@ _TERM: Final = r"([0-9]{1,10}(?:\.[0-9]{1,2})?) *((?:week|day|hour|hr|minute|min
 
 
 def parse_seconds(text: str) -> int | None:
-    """Return the seconds of a time such as '600', '10m' or '1h 30min', or None if the text is not a time."""
+    """Convert a duration such as '600', '10m' or '1h 30min' to seconds. Return None if invalid."""
     text = " ".join(text.lower().split())
     if not re.fullmatch(f"(?:{_TERM}){{1,5}}", text):
         return None

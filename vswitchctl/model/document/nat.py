@@ -165,27 +165,30 @@ class Helper(NamedTuple):
 HELPERS = (Helper("ftp", "tcp", 21), Helper("tftp", "udp", 69))
 
 HELPER_MARK_BIT = 7
-"""The bit of ct_mark that marks a NAT connection with a helper. Data connections inherit the mark. The lower
-bits are defined in `model/state/conntrack.py`."""
+"""The bit of ct_mark that is set if a NAT connection uses a conntrack helper (FTP or TFTP).
+
+The related data connections inherit the bit. `model/state/conntrack.py` defines the lower bits of ct_mark.
+"""
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
-"""The base rule numbers that identify floating IPs, port forwards and source NAT in flow cookies.
+"""The start of the rule number ranges for floating IPs, port forwards and source NAT.
 
-A router's static routes use the numbers below `FLOATING_RULE`.
+A flow's cookie contains a rule number, which identifies the router setting that produced the flow. Static
+routes use the numbers below `FLOATING_RULE`.
 """
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
-"""The rule number of the flow that drops new connections if source NAT has no free port."""
+"""The ID in the cookie of the flow that drops new connections if source NAT has no free port."""
 
 INSIDE_SOURCE_RULE = SOURCE_RULE + 2
-"""The rule number of the flows that drop packets from outside with an inside source address."""
+"""The ID in the cookies of the flows that drop outside packets with a spoofed inside address."""
 
 
 def rule_path(rule: int) -> str:
-    """Convert a rule number from a flow cookie to the rule's path within the router's definition.
+    """Return the router setting that produced a flow, given the rule number in the flow's cookie.
 
-    Examples are '3' for the third static route, 'floating/1' and 'forwards/2'. The path of source NAT is
-    empty.
+    For example, '3' is the third static route, 'floating/1' is the first floating IP, and 'forwards/2' is the
+    second port forward. The result is empty for source NAT.
     """
     if rule >= SOURCE_RULE:
         return ""

@@ -60,10 +60,10 @@ def is_of(link: Link, node: str) -> bool:
 
 
 def node_document(topology: Topology, name: str) -> NodeDocument | None:
-    """Return a document with a node, its links and its automatically assigned addresses.
+    """Return the definition of one VM or namespace, with its links and automatic IP addresses.
 
-    The result is None if the topology has no namespace or VM with this name. The `standalone` flag is
-    cleared, because the operation that stores the node determines this flag.
+    Return None if the topology has no VM or namespace with this name. The node's `standalone` key is reset to
+    false, because its value is determined again when the node is stored.
     """
     node = topology.nodes.get(name)
     if not isinstance(node, EndpointNode):

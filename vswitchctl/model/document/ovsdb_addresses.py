@@ -17,10 +17,10 @@ Open vSwitch does not define a port for this purpose.
 _ADDRESS_PATTERN = re.compile(
     r"(?:(tcp|ssl):)?(?:\[([^]]+)\]|([^:]+)|([^][]+:[^][]*:[^][]*))(?::([0-9]{1,5}))?"
 )
-"""Matches an OVSDB server address with an optional protocol and an optional port.
+"""Matches an OVSDB server address such as 'ssl:192.0.2.1:6643'. Protocol and port are optional.
 
-The five groups capture the protocol, an address in brackets, an address without colons, an IPv6 address
-without brackets, and the port.
+Group 1 is the protocol, and group 5 is the port. The IP address is in group 2 (IPv6 in brackets), group 3
+(IPv4) or group 4 (IPv6 without brackets).
 """
 
 

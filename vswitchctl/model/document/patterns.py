@@ -1,6 +1,7 @@
-"""JSON Schemas for the values that the model's validators accept. Editors use them to check a file.
+"""JSON Schemas for values in a topology file, such as IP addresses and rates.
 
-A declaration selects a schema with `key(schema=...)`. The validators may be stricter than these schemas.
+Text editors use the schemas to check a file. vswitchctl's own validation may be stricter. To attach a schema
+to a key of the file, use `key(schema=...)`.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ _ANYWHERE: Final = {"enum": ["default", "0.0.0.0", "::"]}  # noqa: S104
 
 
 def any_case(*words: str) -> dict[str, Any]:
-    """Return a schema that offers the words for completion, and accepts them in upper or lower case."""
+    """Return a JSON Schema for case-insensitive keywords, which editors can autocomplete."""
     spelled = ("".join(f"[{c}{c.upper()}]" if c.isalpha() else c for c in word) for word in words)
     return {"anyOf": [{"enum": list(words)}, {"type": "string", "pattern": f"^({'|'.join(spelled)})$"}]}
 
@@ -90,7 +91,7 @@ PEER: Final = {
 
 
 def either(*schemas: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a schema that accepts the values of any of the schemas."""
+    """Combine JSON Schemas with `anyOf`, so that a value must match at least one of them."""
     return {"anyOf": list(schemas)}
 
 
@@ -100,7 +101,10 @@ def one_or_many(item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def or_model(short_form: Mapping[str, Any], model_name: str) -> dict[str, Any]:
-    """Return a schema that accepts a short form, or a mapping with the keys of a model."""
+    """Return a JSON Schema for a setting that has both a short form and a full mapping form.
+
+    For example, an ACL rule accepts both `log: true` and `log: {rate: 10}`.
+    """
     return either(short_form, {"$ref": f"#/$defs/{model_name}"})
 
 

@@ -48,7 +48,10 @@ def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
 
 
 def is_switch(place: str) -> bool:
-    """Check whether a node's location is a remote switch's address. Host names never contain a colon."""
+    """Check whether `place` is the address of a remote switch rather than a host name.
+
+    A switch address always contains a colon, and a host name never does.
+    """
     return ":" in place
 
 
@@ -69,9 +72,9 @@ def placement(topology: Topology) -> Mapping[str, str]:
 
 
 def layout_parts(topology: Topology) -> tuple[object, ...]:
-    """Return the nodes, links and hosts of a topology, as the cache key for `placement`.
+    """Return a topology's nodes, links and hosts, for use as a cache key.
 
-    A change to an ACL or a group keeps these objects, so the `memo.Latest` cache stays valid.
+    The key omits ACLs and groups, so editing them does not invalidate the cached node-to-host mapping.
     """
     return topology.nodes, topology.links, topology.hosts
 
@@ -85,8 +88,8 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
         a, b = (split_end(end)[0] for end in link.ends)
         neighbours[a].append(b)
         neighbours[b].append(a)
-    # Nodes inherit the host of a linked node. Bridges are the exception, because a bridge may be linked to a
-    # bridge on another host.
+    # A node without a `host` key is on the same host as the node that it is linked to.
+    # A bridge never inherits its host through a link, because links between bridges can span hosts.
     queue = list(node_hosts)
     for bridge in queue:
         for name in neighbours[bridge]:
@@ -118,9 +121,9 @@ def daemons(topology: Topology) -> Mapping[str, str]:
 
 
 def _declared_location(node: Node, only: str | None) -> str | None:
-    """Return the host or remote switch that a node declares, or None if the node declares neither.
+    """Return the host or remote switch that the topology file specifies for a node, or None.
 
-    `only` is the host of a single-host topology, and is the default for bridges.
+    If the topology has exactly one host, the parameter `only` names that host, and bridges default to it.
     """
     if isinstance(node, Bridge):
         return node.switch or node.host or only
@@ -138,9 +141,10 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 
 
 def is_here(place: str | None, host: str, home: str) -> bool:
-    """Check whether a node's location `place`, as returned by `placement`, is the host `host`.
+    """Check whether a node whose location is `place` is on the given host.
 
-    `home` is the host of a topology without a `hosts` key. An empty `home` matches every host.
+    `place` is empty if the topology declares no hosts. The node is then on the host `home`. If both values
+    are empty, every host matches.
     """
     return place is not None and (place or home or host) == host
 

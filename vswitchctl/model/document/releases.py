@@ -14,10 +14,11 @@ def parse_version(version: str) -> tuple[int, ...]:
 
 @dataclass(frozen=True)
 class Release:
-    """The first release that supports a key, and the error for hosts that run an older release.
+    """The oldest vswitchctl release that supports a key of the topology file.
 
-    A new key needs only the version, as in `key(since="0.5.0")`. The texts may contain the placeholders
-    `{keys}`, `{hosts}` and `{version}`.
+    `message` and `remedy` form the error that users see if a host runs an older release. Both texts may
+    contain the placeholders `{keys}`, `{hosts}` and `{version}`. To use the default texts, write
+    `key(since="0.5.0")`.
     """
 
     version: str
@@ -27,10 +28,13 @@ class Release:
         "longer exists, remove it with 'vswitchctl host forget HOST'"
     )
     needed_to_read: bool = True
-    """If true, every host of the cluster needs the release, because each host reads all topologies to list
-    them and to plan a change. If false, only the hosts of the topology need the release."""
+    """Whether every host of the cluster must be upgraded before a topology may use the new key.
+
+    The default is true, because each host reads all topologies to list them and to plan changes. If false,
+    only the hosts that run the topology must be upgraded.
+    """
     first_use_only: bool = False
-    """If true, the hosts' versions are checked only when a topology first needs this release."""
+    """If true, host versions are checked only when a topology starts to use the release's features."""
 
 
 NAT: Final = Release(

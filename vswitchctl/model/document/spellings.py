@@ -1,8 +1,8 @@
 """Normalise the different spellings of IP addresses, MAC addresses, lists and integers.
 
-An address that looks like a subnet but has no prefix length is rejected. If it were read as a single address,
-a rule that should deny the subnet would deny nothing. Topologies that earlier releases stored are validated
-with the more lenient context `STORED`, so they keep their meaning.
+A subnet without a prefix length, such as '10.1.0.0', is rejected. Otherwise a deny rule would match one
+address instead of the intended subnet. Topologies that are already in the database are validated more
+leniently, so that an upgrade does not change their meaning.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, Final
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
 
 STORED: Final = {"stored": True}
-"""The pydantic validation context for stored topologies, which accepts formerly valid spellings."""
+"""The pydantic context for validating stored topologies. It permits older releases' syntax."""
 
 
 def _is_stored(info: ValidationInfo) -> bool:
@@ -46,11 +46,11 @@ _HOST_BITS: Final = {
 
 
 def as_numbers(text: str) -> tuple[int, int] | None:
-    """Parse a canonical address such as '10.1.0.11/24' into two integers: address and host mask.
+    """Quickly parse an address such as '10.1.0.11/24' into two integers: address and host mask.
 
-    The result is None unless `ipaddress` would print exactly the same text. This fast path handles most
-    addresses in a tenth of the time that `ipaddress` needs. inet_ntop(3) and `ipaddress` both format IPv6
-    according to RFC 5952, except that inet_ntop(3) ends some addresses in dotted decimal.
+    This function is ten times as fast as the `ipaddress` module, but returns None unless the text is in
+    canonical form (RFC 5952 for IPv6). It also returns None for IPv6 addresses that end in dotted decimal,
+    because inet_ntop(3) and `ipaddress` format them differently.
     """
     address, _, length = text.partition("/")
     family = AF_INET6 if ":" in address else AF_INET

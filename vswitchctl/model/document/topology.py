@@ -49,7 +49,7 @@ MAX_TRUNK_INTERFACES = 20_000
 
 
 def _wrap_single_group(value: Any) -> Any:
-    """Treat a flat list of endpoint names as a list that contains one group of endpoints."""
+    """Wrap a flat list of endpoint names in an outer list, so that [a, b] means [[a, b]]."""
     is_flat_list = isinstance(value, list | tuple) and value and all(isinstance(item, str) for item in value)
     return (value,) if is_flat_list else value
 
@@ -157,9 +157,9 @@ class Topology(Entity):
 
     @model_validator(mode="after")
     def _complete_uplinks(self) -> Self:
-        """Create an uplink node for each link between a LAN and a bridge.
+        """Create an uplink node for each link between a physical LAN and a bridge.
 
-        The rest of the code then has to handle only uplinks.
+        Later processing then needs no special case for links to LANs.
         """
         lans = {name: node for name, node in self.nodes.items() if isinstance(node, Lan)}
         if not lans:
@@ -237,8 +237,7 @@ class Topology(Entity):
     def limited(self) -> tuple[str, ...]:
         """Return the names of the interfaces and uplinks that have rate limits, in file order.
 
-        Each of these interfaces and uplinks is assigned a number, which determines its meter IDs and its
-        outbound queue.
+        These interfaces and uplinks need IDs for their OpenFlow meters and outbound queues.
         """
         uplinks = [name for name, node in self.nodes.items() if isinstance(node, Uplink)]
         return tuple(end for end in (*self.endpoints(), *uplinks) if self._metered(end))
@@ -279,11 +278,11 @@ class Topology(Entity):
         return derived_macs.next_hop_mac(self.name, network, address)
 
     def nat_host_mac(self, network: str) -> str:
-        """Return the MAC address at which a network's source NAT host is reached on the physical LAN."""
+        """Return the LAN-side MAC address of the host that performs source NAT for a network."""
         return derived_macs.nat_host_mac(self.name, network)
 
     def nat_hop_mac(self, router: str, address: str) -> str:
-        """Return the placeholder next-hop MAC address that marks routed packets as still needing NAT."""
+        """Return the temporary destination MAC address that routed packets have before NAT."""
         return derived_macs.nat_hop_mac(self.name, router, address)
 
     def endpoint_mtu(self, end: str) -> int:
@@ -295,7 +294,7 @@ class Topology(Entity):
 
 
 def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
-    """Yield (the node's end, the opposite end, link) for each link that is attached to the node."""
+    """Yield (local endpoint, peer endpoint, link) for each link that is attached to the node."""
     for link in topology.links:
         for end, peer in link.ways:
             if split_end(end)[0] == node:
@@ -319,7 +318,7 @@ def entities(topology: Topology) -> tuple[str, ...]:
 def count_of(topology: Topology) -> int:
     """Estimate the number of objects in a topology without listing them.
 
-    Each link counts twice, because most links also stand for one interface.
+    The number of interfaces is assumed to equal the number of links, because most links attach one interface.
     """
     sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
     return sum(len(getattr(topology, name)) for name in sections)

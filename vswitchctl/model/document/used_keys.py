@@ -1,6 +1,6 @@
-"""Search a document for the keys that need a certain release, and for the keys that refer to endpoints.
+"""Find the keys in a topology that need a minimum vswitchctl release, or that name an endpoint.
 
-Both searches skip the parts of a document whose models declare no such key.
+The search skips sections of the topology that cannot contain these keys.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ KeyPath = tuple[str | int, ...]
 
 
 def required_releases(part: object) -> dict[Release, set[str]]:
-    """Return the releases that a part of a document needs, each with the names of the keys that need it.
+    """Find the minimum vswitchctl releases that the settings in `part` require.
 
-    The part may be a topology, a single entity, or a tuple or mapping of entities.
+    `part` is a topology, one object such as a router, or a tuple or mapping of objects. The result maps each
+    release to the names of the keys that require it.
     """
     releases: dict[Release, set[str]] = {}
     for release, name in _find_releases(_unpack([part])):
@@ -32,7 +33,7 @@ def required_releases(part: object) -> dict[Release, set[str]]:
 def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
     """Yield (release, key name) for each key in use that requires a minimum vswitchctl release.
 
-    The search examines one key of all entities at a time, which avoids a function call for each entity.
+    Objects of the same type are checked in one batch, which avoids a function call for each object.
     """
     for model in set(map(type, entities)):
         instances = [entity for entity in entities if type(entity) is model]
@@ -50,7 +51,7 @@ def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
 
 
 def _unpack(values: Iterable[Any]) -> list[Any]:
-    """Return the values, with each tuple and mapping replaced by its items."""
+    """Flatten nested tuples and dictionaries into one list of their values."""
     items = []
     for value in values:
         if isinstance(value, (dict, tuple)):
@@ -61,7 +62,10 @@ def _unpack(values: Iterable[Any]) -> list[Any]:
 
 
 def endpoint_references(entity: BaseModel, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
-    """Yield the path and the value of each key that is declared with `refers_to_endpoint`."""
+    """Yield (key path, endpoint name) for each reference to a node or interface in an object.
+
+    A key counts as a reference if it is defined with `refers_to_endpoint=True`.
+    """
     for declared in _keys_leading_to(type(entity), "refers_to_endpoint"):
         for item_path, item in _items_with_paths(getattr(entity, declared.name), (*path, declared.name)):
             if isinstance(item, BaseModel):
@@ -80,7 +84,10 @@ def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]
 
 @cache
 def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
-    """Return a model's keys that are declared with `option`, or that contain such a nested key."""
+    """Return the fields of a pydantic model that a search for the metadata `option` must visit.
+
+    A field is included if the option is set on the field itself or on any field nested inside it.
+    """
     return tuple(
         declared
         for declared in declared_keys(model).values()

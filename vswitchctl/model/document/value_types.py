@@ -120,7 +120,10 @@ EndText = Annotated[
 
 
 def names_joined_vm(text: str) -> bool:
-    """Return whether the name of an endpoint has the form NETWORK/DOMAIN. A node's name never has a slash."""
+    """Return whether the text names a VM that joined a network through libvirt.
+
+    These names have the form NETWORK/DOMAIN, whereas ordinary node names never contain a slash.
+    """
     return "/" in text
 
 

@@ -42,11 +42,14 @@ def nic_of(name: str) -> str:
 def unlinked(
     interfaces: Mapping[str, Collection[str]], switches: Mapping[str, str], linked: Collection[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield (interface, bridge of the parent interface) for each VLAN interface that has no link.
+    """Yield the missing link of each VLAN interface, as (interface, bridge).
 
-    `interfaces` maps each node to its interface names. `switches` maps each 'node:interface' to the node that
-    it is linked to. `linked` contains the interfaces that already have a link. An interface with its own link
-    is an ordinary device, even if its name ends in a VLAN ID.
+    For example, if 'fw:eth0' is linked to 'br-a', then 'fw:eth0.101' needs a link to 'br-a' too. An interface
+    that has its own link is an ordinary device, and is skipped.
+
+    - `interfaces` maps each node to its interface names.
+    - `switches` maps each interface to its bridge.
+    - `linked` contains the interfaces that already have a link.
     """
     for node, names in interfaces.items():
         for name in names:

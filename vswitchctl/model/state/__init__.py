@@ -85,7 +85,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    """Import the resources on first use (PEP 562). Most commands need only a small module of this package."""
+    """Import the module `resources` lazily (PEP 562), because most commands do not need it."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from vswitchctl.model.state import resources

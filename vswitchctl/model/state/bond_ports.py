@@ -11,8 +11,9 @@ from vswitchctl.model.state.resources import PortKey
 class BondPorts(NamedTuple):
     """The names of the bridge and the ports that implement a bonded uplink.
 
-    `bridge` is the dedicated bridge of the bond, and `port` is the bond port on that bridge. `patch` is the
-    port on the topology's bridge that leads to the dedicated bridge.
+    - `bridge` is a separate Open vSwitch bridge that is created for the bond.
+    - `port` is the bond itself.
+    - `patch` is the patch port that connects the topology's bridge to the bond's bridge.
     """
 
     bridge: str

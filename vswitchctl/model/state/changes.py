@@ -35,9 +35,9 @@ class Kind(StrEnum):
 class Change:
     """The addition, modification or removal of one resource, such as a port or a flow.
 
-    `key` identifies the resource in the host's state. The key of a flow is (bridge, FlowKey). `desired` and
-    `observed` use the types in `model/state/resources.py`. `desired` is None for a removal, and `observed` is
-    None for an addition.
+    - `key` identifies the resource. For a flow, the key is (bridge, FlowKey).
+    - `desired` is the resource's new configuration, or None for a removal.
+    - `observed` is the resource's current configuration, or None for an addition.
     """
 
     kind: Kind
@@ -56,7 +56,10 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A failed change with its error message. Only the change's own topology object is affected."""
+    """A change that could not be applied to the host, with its error message.
+
+    The failure affects only the topology object, such as a link, that needed the change.
+    """
 
     change: Change
     message: str

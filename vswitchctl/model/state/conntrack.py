@@ -30,11 +30,10 @@ ENDED, FROM_PORT, CARRIED, RENEWED, KNOWN = 1, 2, 4, 8, 16
 """The bits that vswitchctl's flows set in the conntrack mark of a connection.
 
 - `ENDED` means that an ACL rule now denies the connection.
-- `FROM_PORT` means that the interface that owns the conntrack zone opened the connection.
-- `CARRIED` means that the entry was transferred from another switch. The entry has the reverse direction
-  until a packet renews it.
-- `RENEWED` means that a packet has renewed a transferred entry.
-- `KNOWN` means that the connection is committed.
+- `FROM_PORT` means that the connection is outbound from the interface that has the ACL.
+- `CARRIED` means that the entry was copied from another switch, with its direction reversed.
+- `RENEWED` means that a later packet has restored the direction of a copied entry.
+- `KNOWN` means that the connection is committed to conntrack.
 
 See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
 """
@@ -42,8 +41,10 @@ See `openflow_apps/acl/app.py` and `openflow_apps/conntrack/`.
 ASKED, TOLD = 32, 64
 """The conntrack mark bits that are used to recover a TCP connection that conntrack has lost.
 
-`ASKED` means that a probe was sent to the client. `TOLD` means that the server receives a reset if the
-connection does not exist. See `openflow_apps/conntrack/recovered_connections.py`.
+- `ASKED` means that the client was sent a probe to check whether the connection still exists.
+- `TOLD` means that a TCP reset in reply to the probe is forwarded to the server.
+
+See `openflow_apps/conntrack/recovered_connections.py`.
 """
 
 UDP_TIMEOUT = 150
@@ -92,7 +93,7 @@ IP_PROTOCOL_NUMBERS = {"icmp": 1, "tcp": 6, "udp": 17, "icmpv6": 58, "sctp": 132
 _ICMP_REQUESTS = frozenset({8, 13, 15})
 
 Translated = tuple[Literal["src", "dst"], ...]
-"""Lists whether NAT rewrites the source, the destination or both, in the original direction."""
+"""The kinds of NAT that apply to a connection: 'src' (SNAT), 'dst' (DNAT), both or neither."""
 
 _TRANSLATED: dict[tuple[bool, bool], Translated] = {
     (False, False): (),
@@ -120,9 +121,9 @@ class Connection(NamedTuple):
 
     @property
     def opened(self) -> Connection:
-        """Return the connection as it was before any transfer from another host.
+        """Return the conntrack entry as it was before it was copied from another host.
 
-        A transfer sets mark bits and may reverse the direction of the entry. Both changes are undone.
+        Copying sets bits in ct_mark and may swap the original and reply directions. Both changes are undone.
         """
         if not self.mark & (CARRIED | RENEWED):
             return self

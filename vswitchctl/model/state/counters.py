@@ -24,9 +24,10 @@ class PortCounts(NamedTuple):
 class BridgeCounts:
     """A snapshot of the counters of one bridge.
 
-    `ports` is indexed by OpenFlow port number. `flows` maps each table ID to its number of flows. `rules`
-    holds the hit counters of the requested tables, indexed by flow cookie. `moment` is the monotonic time in
-    seconds at which the reading finished.
+    - `ports` maps each OpenFlow port number to the port's traffic counters.
+    - `flows` maps each table ID to the number of flows in the table.
+    - `rules` maps flow cookies to hit counters, for the tables that the caller requested.
+    - `moment` is the time at which the snapshot was completed, in seconds on the monotonic clock.
     """
 
     ports: Mapping[int, PortCounts] = field(default_factory=dict)

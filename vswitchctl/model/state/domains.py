@@ -24,7 +24,7 @@ BYPASS_REASONS: Mapping[str, str] = {
     "null": "the NIC is not connected to any network",
     "vds": "the NIC is connected to a VMware distributed switch",
 }
-"""Maps each libvirt <interface> type without a TAP device to the reason why it bypasses the switch."""
+"""The libvirt <interface> types whose traffic bypasses Open vSwitch, each with an explanation."""
 
 DEFAULT_MTU = 1500
 """The MTU of a VM's NIC if the domain XML sets no MTU. All NIC models have this default."""
@@ -170,20 +170,19 @@ class VifKey(NamedTuple):
 class Vif:
     """The TAP device and the state of a VM's NIC (virtual interface, VIF) on this host.
 
-    - `device` is the TAP device. If `device` is empty, `reason` explains why.
-    - `vm` is the UUID of the domain, and `interface_id` is the value for external_ids:iface-id.
+    - `device` is the name of the TAP device. If the name is empty, `reason` explains why.
+    - `vm` is the UUID of the VM.
+    - `interface_id` is the value for external_ids:iface-id in Open vSwitch.
     - `master` is the Linux bridge that the TAP is currently attached to, if any.
-    - `linux_bridge` and `ovs_bridge` hold the bridge and the port settings that the TAP had before vswitchctl
-      took it over, if any.
-    - `status` is the sync status of the interface in the topology.
+    - `linux_bridge` or `ovs_bridge` records the TAP's bridge and port settings before vswitchctl moved it.
     - `host_checksum` is true if the VM may offload checksums to the host.
-    - `mtu` is the MTU inside the VM, or 0 if the MTU is unknown.
+    - `mtu` is the MTU inside the VM, or 0 if unknown.
     - `ours` is true if vswitchctl already manages the TAP, or if the VM is migrating to this host.
-    - `filter` is libvirt's network filter, and `outbound` is libvirt's outbound limit in kbit/s.
+    - `filter` is libvirt's network filter.
+    - `outbound` is libvirt's outbound rate limit in kbit/s.
     - `isolated` is true if the domain XML requests port isolation on a Linux bridge.
-    - `alone` is true if the TAP, as libvirt sets it up, cannot reach any other VM.
-    - `network` is the libvirt network of a running NIC. The value is '' for no network, and None if the
-      network is unknown.
+    - `alone` is true if libvirt's setup prevents the NIC from reaching other VMs.
+    - `network` is the running NIC's libvirt network, '' if it has none, or None if unknown.
     """
 
     device: str = ""
@@ -206,14 +205,14 @@ class Vif:
 
 @dataclass(frozen=True, slots=True)
 class VmFacts:
-    """The information about this host's VMs that the topology compiler needs.
+    """The information about this host's VMs that is needed to configure their switch ports.
 
-    - `domains` contains the names and UUIDs of the existing domains.
-    - `silent` is the reason why libvirt does not respond, and is empty if libvirt responds.
-    - `held` is the fallback while libvirt does not respond. It describes the TAPs in Linux bridges from the
-      marks on these devices, and is indexed by `Owner.text`.
-    - `unread` maps the name and the UUID of each unreadable domain to the reason.
-    - `names` maps each MAC address to its domain, or to '' if several domains have the address.
+    - `domains` contains the names and UUIDs of the existing VMs.
+    - `silent` is the error message if libvirt does not respond.
+    - `held` describes the TAP devices in Linux bridges, based on their ifalias. It replaces libvirt's data
+      while libvirt does not respond. Its keys have the form 'TOPOLOGY/OBJECT'.
+    - `unread` holds the error for each VM that could not be read, by name and by UUID.
+    - `names` maps each MAC address to its VM's name, or to '' if several VMs have the address.
     """
 
     vifs: Mapping[VifKey, Vif] = field(default_factory=dict)
@@ -241,7 +240,10 @@ class VmFacts:
         return Vif(status="pending", reason=f"domain '{key.domain}' has no NIC with MAC address {key.mac}")
 
     def _missing_domain_reason(self, key: VifKey) -> str:
-        """Return the reason for a missing domain, with a remedy if another domain has the NIC."""
+        """Return the message for a VM that does not exist in libvirt.
+
+        If another VM has the expected MAC address, the message explains what to do after renaming a VM.
+        """
         name = self.names.get(key.mac)
         if not name:
             return f"there is no domain '{key.domain}' yet"

@@ -9,22 +9,25 @@ from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 
 
 def host_port(device: str) -> str:
-    """Return the name of the device that carries the host's own traffic on a shared uplink.
+    """Return the name of the device that the host uses while it shares its NIC with a bridge.
 
-    For the uplink device 'eth0', the name is 'eth0-host'.
+    For the NIC 'eth0', the name is 'eth0-host'.
     """
     name = f"{device}-host"
     return name if len(name) <= IFNAME_MAX else device_name("", device, "host")
 
 
 def host_port_peer(device: str) -> str:
-    """Return the name of the bridge port that connects the host's own traffic to a shared uplink."""
+    """Return the name of the bridge port for the host's own traffic, if the bridge shares its NIC."""
     return device_name("", device, "host port")
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitedUse:
-    """The configuration that a NIC had before the daemon started, and the file that records it."""
+    """The configuration that the host is expected to restore on a NIC, such as its IP addresses.
+
+    The configuration was saved before the daemon started. `record` is the path of the saved file.
+    """
 
     configuration: tuple[str, ...]
     record: str

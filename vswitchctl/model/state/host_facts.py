@@ -33,9 +33,10 @@ class BridgeFact:
 class MirrorFact:
     """A port mirror that another program has configured on a vswitchctl bridge.
 
-    `output_port` is empty if the Mirror row names no port of its bridge. `output_owner` is None if vswitchctl
-    did not create the output port. `selects_packets` is false if the row selects no port to mirror.
-    `bridge_has_our_ports` is true if the bridge has at least one port of a topology.
+    - `output_port` is the port that receives the mirrored packets, or '' if the bridge has none.
+    - `output_owner` is the output port's topology object, or None if vswitchctl did not create the port.
+    - `selects_packets` is false if the mirror has no source ports.
+    - `bridge_has_our_ports` is true if at least one port of the bridge belongs to a topology.
     """
 
     bridge: str
@@ -76,11 +77,13 @@ class SwitchFacts:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseFacts:
-    """The state of the intent database, which stores the topologies.
+    """The state of the database that stores the topologies.
 
-    The state comes from this host's database server, or from a remote server if the host runs none. If the
-    database could not be read, `unknown` gives the reason and `remedy` gives the fix. `served` is the running
-    schema version, and `wanted` is the expected schema version.
+    The state comes from this host's database server, or from a remote server if the host runs none.
+
+    - `unknown` is the error if the database could not be read, and `remedy` says how to fix the error.
+    - `served` is the schema version of the running database.
+    - `wanted` is the schema version that vswitchctl expects.
     """
 
     remote: str
@@ -158,10 +161,11 @@ Device = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class ForeignFacts:
-    """The objects that other programs have added to vswitchctl's bridges.
+    """The configuration that other programs have added to vswitchctl's bridges.
 
-    `objects` contains ports and QoS records. `flows` and `meters` hold a count for each bridge. `filtered`
-    contains the devices of vswitchctl's ports that have an ingress qdisc.
+    - `objects` contains the added ports and QoS records.
+    - `flows` and `meters` count the added flows and meters on each bridge.
+    - `filtered` names the port devices that have an ingress qdisc.
     """
 
     objects: tuple[Foreign, ...] = ()
@@ -186,19 +190,18 @@ class PingResult(NamedTuple):
 class HostFacts:
     """All information about one host that `vswitchctl doctor` checks.
 
-    - `daemon` is the reason why the daemon does not respond, and is empty if the daemon collected the data.
-    - `mtus` holds the MTUs of the devices on the traffic paths, and `nics` holds the MTUs of the VMs' NICs.
+    - `daemon` is the error if the daemon does not respond, and is otherwise empty.
+    - `mtus` holds the MTUs of the devices that carry the topologies' traffic.
+    - `nics` holds the MTUs of the VMs' NICs.
     - `libvirt` maps each libvirt URI to its connection error, or to '' if the connection works.
-    - `unknown` maps every other item that could not be read to the reason.
-    - `echoes` maps the address of each tunnel peer to the result of a ping.
-    - `devices` holds the network devices that vswitchctl did not create, by name.
-    - `queued` says, for each device with queues in the Open vSwitch database, whether the kernel has the
-      queues.
-    - `restarts` maps each server process that keeps exiting to the problem and the log file.
-    - `unsupervised` is true if no supervisor would restart vswitchctl's server processes.
-    - `absent` maps each setting for listen addresses to the addresses that the host does not have.
-    - `bonds` maps each bonded uplink to its state.
-    - `services` maps each network with `dhcp` to the reason why its service is down, or to '' if it runs.
+    - `unknown` holds the errors for any further information that could not be read.
+    - `echoes` holds the result of pinging each tunnel peer, by address.
+    - `devices` holds the network devices that vswitchctl did not create.
+    - `queued` says for each device whether its configured QoS queues exist in the kernel.
+    - `restarts` holds (problem, log file) for each process that keeps crashing.
+    - `unsupervised` is true if vswitchctl's processes would not be restarted after a crash.
+    - `absent` holds the configured listen addresses that are missing on the host, by setting name.
+    - `services` holds the error of each network's DHCP service, or '' if the service runs.
     """
 
     daemon: str

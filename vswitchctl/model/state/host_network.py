@@ -21,7 +21,7 @@ class HostInterface:
     owned: bool = False
     """Whether vswitchctl created the device."""
     promiscuous: bool = False
-    """Whether the device is in promiscuous mode, as a port of Open vSwitch's userspace datapath is."""
+    """Whether the device is in promiscuous mode. The userspace datapath sets this mode on its ports."""
     master: str = ""
     peer: str = ""
     """The other end of a veth pair, if that end is in the host's network namespace."""
@@ -36,7 +36,7 @@ class HostInterface:
 
 @dataclass(frozen=True, slots=True)
 class HostRoute:
-    """An IPv4 route. The device is empty if the route has none, as a blackhole route does."""
+    """An IPv4 route of the host. `device` is empty for routes without a device, such as blackholes."""
 
     destination: IPv4Network
     device: str

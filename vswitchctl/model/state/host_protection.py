@@ -1,4 +1,4 @@
-"""Values that describe how the host's IP stack is protected from the frames of endpoints."""
+"""The data types for the filters that keep VM and namespace traffic out of the host's IP stack."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class HostFilter(StrEnum):
     """The kinds of frames that a filter on a device keeps away from the host's IP stack."""
 
     ALL = "all"
-    """The filter drops every frame. Open vSwitch's userspace datapath has already received a copy."""
+    """Block all frames from reaching the host's IP stack. The userspace datapath still sees them."""
 
     LINK_LOCAL = "link-local"
     """The filter drops link-local frames, which a Linux bridge delivers to the host without forwarding."""
@@ -22,14 +22,16 @@ class HostFilter(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ForeignDevices:
-    """The devices that receive frames from endpoints, but are not marked as owned by vswitchctl.
+    """The devices outside vswitchctl's ownership through which VM traffic could reach the host.
 
-    - `bridges` maps the bridge of each libvirt network that vswitchctl defined to that network.
-    - `taps` contains the TAP devices that libvirt has finished setting up. No other TAP device may get a
-      qdisc, because libvirt fails to start a VM if it cannot add its own ingress qdisc for a bandwidth limit.
-    - `uplinks` maps uplink devices to their nodes. These devices need a filter unless the host uses them.
-    - `has_all_uplinks` is false while a topology has not been read or does not compile. In that case, an
-      uplink that is not listed keeps its current filter.
+    These devices need an ingress filter to protect the host's IP stack.
+
+    - `bridges` contains the Linux bridges that libvirt created for vswitchctl's networks.
+    - `taps` contains the TAP devices that libvirt has finished setting up. A qdisc must not be added earlier,
+      because a VM fails to start if libvirt cannot add its own ingress qdisc for a bandwidth limit.
+    - `uplinks` contains the uplink NICs. A NIC that the host itself uses needs no filter.
+    - `has_all_uplinks` is false while a topology has not been read or does not compile. Uplinks that are not
+      listed then keep their current filters.
     """
 
     bridges: Mapping[str, Owner] = field(default_factory=dict)
@@ -39,10 +41,10 @@ class ForeignDevices:
 
 
 class DeviceProtection(NamedTuple):
-    """The state of one device that receives frames from endpoints.
+    """Whether the host's IP stack is protected from the VM and namespace traffic on one device.
 
-    `problem` says why the device is not protected, or why it cannot forward frames. It is empty if the device
-    is in order. `exposed` is true if frames can reach the host's IP stack through the device.
+    `problem` says why the device is unprotected or cannot forward frames, and is empty if all is well.
+    `exposed` is true if frames can reach the host's IP stack through the device.
     """
 
     owner: Owner

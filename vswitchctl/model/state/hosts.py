@@ -15,13 +15,12 @@ The header can only remove data from the reply, and never grants additional acce
 
 @dataclass(frozen=True, slots=True)
 class StoredHost:
-    """A host as it is registered in the intent database.
+    """A host as it is registered in the shared database.
 
     - `version` is the version of the host's daemon.
     - `address` is the 'ADDRESS:PORT' on which the daemon accepts requests from other hosts, if any.
-    - `applied` maps each topology to the latest generation that the host has applied.
-    - `database` identifies the database that the local daemon uses, as in `HostView.database`. The field is
-      empty for other hosts.
+    - `applied` maps each topology to the latest generation (revision number) that the host has applied.
+    - `database` identifies the database that the daemon uses. It is set only for the local host.
     """
 
     name: str
@@ -32,7 +31,7 @@ class StoredHost:
 
 
 class Report(NamedTuple):
-    """The sync status of a topology on one host. `status` is a value of `model.views.common.Status`."""
+    """A host's report on whether it has applied a topology, with a status such as 'in-sync'."""
 
     generation: int
     status: str

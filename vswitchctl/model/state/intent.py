@@ -42,24 +42,32 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """A stored topology, together with its allocated IDs and the state that the hosts report.
+    """A topology in the database, with its allocated IDs and the state that the hosts report.
 
-    - `generation` starts at 1, and increases with every write that changes something.
-    - `tags` maps each network to its VLAN ID on links between bridges.
-    - `sources` maps an object ('nodes/web1'), a rule ('acls/web/3') or a route to its 'file:line'. Rules and
-      routes are numbered from 1.
-    - `zones` maps each endpoint with ACLs and each NAT router ('routers/NAME') to its own conntrack zone.
-    - `meters` maps each rate-limited endpoint or uplink to the number that determines its meter IDs.
-    - `vnis` maps each network to its VNI, which is unique across all topologies.
-    - `home` is the host of a topology without a `hosts` key. An empty value means any host.
-    - `failed` contains the sorted pairs of bridges whose tunnel is reported as down.
-    - `former` contains (interface, previous bridge) for migrated VMs and namespaces.
-    - `places` maps each ACL to the sequence numbers of its rules (see `intent/rule_places.py`).
-    - `moves` lists the migrations away from the hosts in the file. `topology` already reflects them.
-    - `members` lists the NICs that joined a network through libvirt. `topology` already has their nodes.
-    - `refused` maps the node of each refused NIC to the reason.
-    - `document` is the topology without the joined NICs, or None if no NIC has joined.
-    - `refused_claims` lists the hosts' reports about joined NICs that were rejected.
+    These fields describe the topology:
+
+    - `topology` is the effective topology. It includes migrations, and VMs that joined through libvirt.
+    - `document` is the topology without the VMs that joined through libvirt, or None if no VM has joined.
+    - `generation` is the revision number, which starts at 1 and increases with each change.
+    - `sources` gives the 'file:line' for paths such as 'nodes/web1' and 'acls/web/3' (the third rule).
+    - `home` is the host that runs the topology if the file lists no hosts. An empty value means any host.
+
+    These fields hold the allocated IDs:
+
+    - `tags` holds each network's VLAN ID on links between bridges.
+    - `vnis` holds each network's VNI, which is unique across all topologies.
+    - `zones` holds the conntrack zone of each interface with ACLs and of each NAT router ('routers/NAME').
+    - `meters` holds the block of meter IDs for each rate-limited interface or uplink.
+    - `places` holds the sequence numbers of each ACL's rules (see `intent/rule_places.py`).
+
+    These fields come from the hosts' reports:
+
+    - `failed` contains the tunnels that are down, each as a sorted pair of bridge names.
+    - `moves` lists the migrations of VMs and namespaces away from their declared hosts.
+    - `former` contains (interface, previous bridge) for each migrated interface.
+    - `members` lists the NICs that joined a network through libvirt.
+    - `refused` holds the reasons why NICs were not allowed to join, by node name.
+    - `refused_claims` lists the rejected reports in which a host claimed to have a VM's NIC.
     """
 
     topology: Topology
@@ -96,10 +104,10 @@ class Stored:
         return host in self.hosts or not self.hosts
 
     def source(self, entity: str, rule: int = 0) -> str | None:
-        """Return the 'file:line' that declares a topology object, or its rule with the number `rule`.
+        """Return the 'file:line' at which a topology object, such as 'acls/web', is declared.
 
-        Rules are numbered from 1. If `rule` is 0 or its line is unknown, the result is the line of the
-        object.
+        To locate one of the object's rules, pass its 1-based number as `rule`. If the rule's line is unknown,
+        the object's line is returned.
         """
         rule_source = self.sources.get(f"{entity}/{rule_path(rule)}") if rule else None
         return rule_source or self.sources.get(entity)
@@ -112,9 +120,9 @@ def nodes_at(stored: Stored, host: str) -> frozenset[str]:
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
-    """Return the parts of a stored topology that determine conntrack zones, for use as a cache key.
+    """Return a cache key for results that depend on a topology's conntrack zones.
 
-    A change to an ACL or a group keeps these objects, so cached results stay valid.
+    The key omits ACLs and groups, so editing them does not invalidate the cache.
     """
     return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
@@ -163,7 +171,10 @@ class PolicyChange:
 
     @property
     def sources(self) -> dict[str, str]:
-        """Return the 'file:line' of the changed ACL or group and of each rule, indexed by path."""
+        """Return the 'file:line' of the changed ACL or group, and of each ACL rule.
+
+        The result has keys such as 'acls/web' for an ACL and 'acls/web/1' for its first rule.
+        """
         file = self.source.rpartition(":")[0]
         rule_sources = {
             f"{self.entity}/{number}": f"{file}:{line}" for number, line in enumerate(self.lines, 1)
@@ -195,7 +206,7 @@ GenerationKind = Literal["apply", "policy", "rollback", "destroy"]
 class Generation:
     """An entry in the version history of a topology.
 
-    `time` is None if the time was not recorded. Destroying a topology also creates a generation, which has no
+    `time` is None if the time was not recorded. The deletion of a topology is recorded as an entry without a
     topology document.
     """
 

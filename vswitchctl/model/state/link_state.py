@@ -16,7 +16,10 @@ class LinkState(Enum):
     MISSING = "does not exist"
 
     def remedy(self, device: str, host: str) -> str:
-        """Return the instruction that repairs a device in this state. `host` may be a remote switch."""
+        """Return advice for the operator on how to repair a device that is down or missing.
+
+        `host` is the host or remote switch that should have the device.
+        """
         place = f"{'switch' if is_switch(host) else 'host'} {host}"
         if self is LinkState.DISABLED:
             return f"On {place}, run: ip link set {device} up"

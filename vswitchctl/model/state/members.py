@@ -25,11 +25,13 @@ The mark is in the UUID, because network metadata can be changed only with libvi
 
 
 class JoiningNic(NamedTuple):
-    """A NIC of a local VM whose libvirt XML refers to a network of a topology.
+    """A NIC of a local VM whose libvirt XML refers to a network that vswitchctl manages.
 
-    `portgroup` is empty for the default port group. `domain` is the VM's UUID, and `name` is the VM's name as
-    a valid node name. `exact_name` is the name in libvirt if it differs from `name`. `problem` is set if the
-    NIC is refused for a reason that only this host can detect.
+    - `portgroup` is empty for the default port group.
+    - `domain` is the VM's UUID.
+    - `name` is the VM's name, adapted to the naming rules of a topology.
+    - `exact_name` is the VM's original name in libvirt, if the name had to be adapted.
+    - `problem` says why the NIC may not join the network, if only this host can detect the reason.
     """
 
     topology: str
@@ -43,17 +45,15 @@ class JoiningNic(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A host's stored report that a VM's NIC has joined a network, with the NIC's allocated resources.
+    """A database record in which a host reports that a VM's NIC has joined a network.
 
-    `ip` contains the NIC's addresses, such as '10.1.0.7/24', separated by spaces. `zone` is a conntrack zone
-    and `meter` is a meter number, and no declared interface uses either number.
-
-    `since` is higher for a NIC that joined later. The earliest NIC wins a conflict over a MAC address or a
-    name. If several hosts report the same VM, for example after a migration, the earliest report counts. A
-    host can forge `since`, so `intent/member_claims.py` corrects the order when the rows are read.
-
-    `name_rank` orders the VMs that have the same name in the network. The VM with the lowest rank has had the
-    name longest, and the reference NETWORK/DOMAIN matches that VM.
+    - `ip` contains the NIC's addresses, such as '10.1.0.7/24', separated by spaces.
+    - `zone` is the NIC's conntrack zone, and `meter` is its block of meter IDs. Neither is shared with an
+      interface from the topology file.
+    - `since` gives the order in which the NICs joined. If records have the same MAC address, name or VM, the
+      earliest record wins. A host can forge this value, so `intent/member_claims.py` corrects the order.
+    - `name_rank` orders VMs that have the same name in one network. The VM that has had the name longest has
+      the lowest rank. A reference of the form NETWORK/DOMAIN means that VM.
     """
 
     host: str
@@ -82,9 +82,9 @@ class Member(NamedTuple):
 
 
 def effective(members: Iterable[Member]) -> list[Member]:
-    """Return one report for each NIC, in a stable order.
+    """Remove duplicates from the hosts' reports of VM NICs, and return the rest in a stable order.
 
-    If several hosts report the same NIC of a domain, the function returns the earliest report.
+    If several hosts report the same NIC, only the earliest report is kept.
     """
     earliest_reports: dict[tuple[str, str], Member] = {}
     for member in sorted(members, key=lambda report: (report.since, report.host, report.domain, report.mac)):
@@ -93,9 +93,9 @@ def effective(members: Iterable[Member]) -> list[Member]:
 
 
 class RefusedClaim(NamedTuple):
-    """A host's report that it runs a VM's NIC, which vswitchctl has rejected for the given reason.
+    """A rejected report in which a host claimed to have a VM's NIC, with the reason for rejection.
 
-    `temporary` is true if such a report also appears briefly during a normal migration.
+    `temporary` is true if a normal migration can briefly cause the same rejection.
     """
 
     host: str
@@ -107,7 +107,7 @@ class RefusedClaim(NamedTuple):
 
     @property
     def text(self) -> str:
-        """Return the refusal as a sentence. The MAC address is untrusted text, so it is quoted."""
+        """Explain why a host's report of a NIC was rejected. The untrusted MAC address is quoted."""
         return (
             f"host '{self.host}' reports that it has NIC {self.mac!r} of VM '{self.name}' running locally, "
             f"but this claim is refused by vswitchctl: {self.reason}"
@@ -138,14 +138,14 @@ class ManagedLibvirtNetwork(NamedTuple):
 
 
 def libvirt_names(topology: Topology) -> Mapping[str, str]:
-    """Return a mapping from each network that has the `libvirt` key to its name in libvirt."""
+    """Map network names in the topology to their names in libvirt, for networks defined in libvirt."""
     return {
         name: libvirt_name(name, network) for name, network in topology.networks.items() if network.libvirt
     }
 
 
 def libvirt_name(name: str, network: Network) -> str:
-    """Return the name of a network in libvirt. `libvirt: true` selects the name from the topology."""
+    """Return a network's name in libvirt. With `libvirt: true`, it is the same as in the topology."""
     return name if network.libvirt in (None, OWN_NAME) else network.libvirt
 
 

@@ -8,9 +8,8 @@ from typing import NamedTuple
 class Move(NamedTuple):
     """A host's report that a VM or namespace has migrated to another host.
 
-    `number` counts the node's migrations, starting at 1. `base` is the bridge that the topology file linked
-    the node to at that time. If the file later links the node to a different bridge, the file overrides this
-    report.
+    `number` counts the VM's migrations, starting at 1. `base` is the VM's bridge in the topology file at the
+    time of the migration. If the user later chooses a different bridge in the file, the report is ignored.
     """
 
     host: str
@@ -24,9 +23,11 @@ class Move(NamedTuple):
 class Arrival(NamedTuple):
     """A destination host's report that a migrating VM or namespace is arriving or has arrived.
 
-    The network switch-over may follow this report. `ported` is true if the switch port already exists.
-    `running` is true if the VM already runs on the destination host. A VM runs without a port if the daemon
-    did not notice its start or migration.
+    After this report, the VM's traffic may be redirected to the destination host.
+
+    - `ported` is true if the VM's switch port exists on the destination host.
+    - `running` is true if the VM already runs there. A running VM has no port if the daemon missed its start
+      or migration.
     """
 
     host: str

@@ -20,9 +20,9 @@ def rate_text(bits: int) -> str:
 
 
 class Guarantee(NamedTuple):
-    """A queue that guarantees a minimum rate to the interface `owner`.
+    """A QoS queue that guarantees a minimum rate to one interface.
 
-    `number` is the OpenFlow queue ID, and `rate` is in bits per second.
+    `number` is the OpenFlow queue ID, `rate` is in bits per second, and `owner` identifies the interface.
     """
 
     number: int

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 OWNER_KEY = "vswitchctl"
 """The key in `external_ids` that marks an OVSDB row as owned by vswitchctl.
 
-The value is '<topology>/<entity>'. A kernel device has the ifalias 'vswitchctl:<topology>/<entity>' instead.
+The value names a topology and an object in it, such as 'lab/nodes/br-a'. Kernel devices store the same value
+in their ifalias, with the prefix 'vswitchctl:'.
 """
 
 ROUTE_PROTOCOL = 0x76
@@ -40,19 +41,19 @@ ROOT = ""
 
 
 def whole_topology(name: str) -> Owner:
-    """Return an `Owner` that stands for a whole topology, for failures that affect all its objects."""
+    """Return the identifier under which a failure of an entire topology is reported."""
     return Owner(name, "topology")
 
 
 @lru_cache(maxsize=65536)
 def parse_owner(text: str) -> Owner | None:
-    """Parse a text such as 'two-tenants/nodes/web1' into an `Owner`, or return None if it is invalid."""
+    """Split a text such as 'lab/nodes/web1' into topology and object. Return None if it is invalid."""
     topology, slash, entity = text.removeprefix(OWNER_PREFIX).partition("/")
     return Owner(topology, entity) if slash and topology and entity else None
 
 
 def parse_alias(alias: str | None) -> Owner | None:
-    """Return the owner in a device's ifalias, or None if vswitchctl has not marked the device."""
+    """Return the topology object that a device's ifalias names, or None if it names no object."""
     return parse_owner(alias) if alias and alias.startswith(OWNER_PREFIX) else None
 
 
@@ -73,7 +74,7 @@ class RouteSpec:
 class NamespaceSpec:
     """A named network namespace (/run/netns/NAME) and its routes.
 
-    The owner is recorded in the ifalias of the namespace's loopback device.
+    The ifalias of the loopback device records which topology object the namespace belongs to.
     """
 
     owner: Owner
@@ -119,7 +120,10 @@ class VethEnd:
 
 @dataclass(frozen=True, slots=True)
 class VethSpec:
-    """A veth pair, with its two devices in a stable order. Both devices have the owner as ifalias."""
+    """A veth pair, with its two devices in a stable order.
+
+    The ifalias of each device records which topology object the pair belongs to.
+    """
 
     owner: Owner
     a: VethEnd
@@ -128,10 +132,11 @@ class VethSpec:
 
 @dataclass(frozen=True, slots=True)
 class TunSpec:
-    """A persistent TUN device in a namespace that forwards IPv4 and IPv6 packets.
+    """A persistent TUN device. Its network namespace has IPv4 and IPv6 forwarding enabled.
 
-    The owner is recorded in the device's ifalias. `user` is the ID of the user that may open the device, or
-    None if only root may. `kept` is true if the device persists after a program closes it.
+    - `owner` is the device's node in the topology, and is recorded in the ifalias.
+    - `user` is the ID of the user that may open the device, or None if only root may.
+    - `kept` is true if the device persists after a program closes it.
     """
 
     owner: Owner
@@ -148,9 +153,11 @@ class TunSpec:
 class TapSpec:
     """A VM's TAP device that vswitchctl has attached to Open vSwitch or to a Linux bridge.
 
-    `master` is the Linux bridge that vswitchctl attaches the TAP to, if any. `former` is the TAP's original
-    Linux bridge, if any, to which vswitchctl later returns the TAP. The device's ifalias records the owner
-    and `former`.
+    - `owner` is the topology object that the TAP belongs to.
+    - `master` is the Linux bridge that vswitchctl attaches the TAP to, if any.
+    - `former` is the TAP's original Linux bridge, if any. vswitchctl later returns the TAP to it.
+
+    `owner` and `former` are saved in the device's ifalias.
     """
 
     owner: Owner
@@ -161,9 +168,10 @@ class TapSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostPortSpec:
-    """The device that carries the host's own traffic while its NIC is a port of the kernel datapath.
+    """The substitute device, such as 'eth0-host', that the host uses while its NIC is in a bridge.
 
-    `moved` is true if the device has taken over the NIC's MAC address, IP addresses and routes.
+    Only the kernel datapath needs a substitute device. `moved` is true if the device has taken over the NIC's
+    MAC address, IP addresses and routes.
     """
 
     owner: Owner
@@ -173,16 +181,15 @@ class HostPortSpec:
 
 @dataclass(frozen=True, slots=True)
 class UnderlaySpec:
-    """The configuration of this host's tunnel endpoint (VTEP) on the underlay device `device`.
+    """The configuration of this host's tunnel endpoint (VTEP) on the NIC `device`.
 
-    The userspace datapath terminates tunnels only at the addresses of its own bridges. The underlay device is
-    therefore a port of a dedicated bridge, whose internal device gets the same addresses but stays down. The
-    host keeps using the underlay device. The kernel datapath needs no such bridge.
+    The userspace datapath can terminate tunnels only at an IP address of a bridge. The NIC is therefore added
+    to a dedicated bridge, which gets a copy of the NIC's addresses. The bridge's internal device stays down,
+    and the host keeps using the NIC. The kernel datapath needs no dedicated bridge.
 
     - `addresses` contains the addresses of the bridge, and is empty if no bridge is needed.
-    - `on_device` contains the addresses on the underlay device that the tunnels need.
-    - `routes` contains Open vSwitch's route to each tunnel peer. `via` is empty for a peer in the same
-      subnet.
+    - `on_device` contains the tunnel addresses on the NIC.
+    - `routes` contains Open vSwitch's route to each tunnel peer. A peer in the same subnet has no next hop.
     - `kernel_routes` contains the kernel's routes to the peers in other subnets.
     """
 
@@ -201,14 +208,17 @@ class UnderlaySpec:
 
 
 def carries_tunnels(owner: Owner) -> bool:
-    """Check whether the bridge with this owner is an underlay bridge, which carries a host's tunnels."""
+    """Check whether a bridge is an underlay bridge, which carries a host's tunnel traffic.
+
+    `owner` is the topology object that the bridge belongs to. For an underlay bridge, this object is a host.
+    """
     return owner.entity.startswith("hosts/")
 
 
 def carries_bond(owner: Owner, bridge: str) -> bool:
-    """Check whether a bridge is the dedicated bridge of a bonded uplink.
+    """Check whether a bridge was created to hold the bond of an uplink.
 
-    Unlike a bridge from the topology file, such a bridge does not have the name of the node that owns it.
+    A bond's bridge has a generated name, whereas an ordinary bridge is named after its node in the topology.
     """
     return owner.entity.startswith("nodes/") and owner.entity != f"nodes/{bridge}"
 
@@ -248,9 +258,9 @@ class PortKey(NamedTuple):
 class VifMarks:
     """The external_ids in the Interface row of a VM's port (see ovs-vswitchd.conf.db(5)).
 
-    `domain` records the VM's name for times when libvirt does not respond. `former` is the Open vSwitch
-    bridge and the VLAN that libvirt had given to the port, if any, such as 'br0 tag=5'. vswitchctl later
-    returns the port to that bridge.
+    `domain` is the VM's name, which is stored in case libvirt stops responding. `former` is the port's
+    original Open vSwitch bridge and VLAN, if any, such as 'br0 tag=5'. vswitchctl later returns the port to
+    that bridge.
     """
 
     iface_id: str
@@ -320,8 +330,12 @@ class OvsPortSpec:
 class NetlinkState:
     """The network resources in the kernel, such as namespaces, Linux bridges and veth pairs.
 
-    Namespaces, bridges and TAPs are indexed by name. `veths` is indexed by `Owner.text`, `tuns` by namespace,
-    `underlays` by bridge name, and `host_ports` by uplink device.
+    Each dictionary is indexed by the resource's name, with these exceptions:
+
+    - `veths` is indexed by topology object, such as 'lab/links/br-a--br-b'.
+    - `tuns` is indexed by namespace.
+    - `underlays` is indexed by bridge name.
+    - `host_ports` is indexed by the name of the uplink's NIC.
     """
 
     namespaces: dict[str, NamespaceSpec] = field(default_factory=dict)
@@ -337,9 +351,11 @@ class NetlinkState:
 class ServiceSpec:
     """The configuration of the dnsmasq process that provides DHCP and DNS for a network.
 
-    `settings`, `reservations` and `options` are the contents of the files for --conf-file, --dhcp-hostsfile
-    and --dhcp-optsfile. `names` holds the DNS names in the format of hosts(5). `resolvers` lists the upstream
-    DNS servers, and the entry 'host' stands for the host's own DNS servers.
+    - `settings` is the content of the --conf-file.
+    - `reservations` is the content of the --dhcp-hostsfile.
+    - `options` is the content of the --dhcp-optsfile.
+    - `names` holds the DNS names in the format of hosts(5).
+    - `resolvers` lists the upstream DNS servers. The entry 'host' stands for the host's own DNS servers.
     """
 
     owner: Owner
@@ -390,18 +406,20 @@ class Device(NamedTuple):
 class ObservedNetlink:
     """The network state that was read from the kernel through netlink.
 
-    - `owned` contains the resources that are marked as owned by vswitchctl.
-    - `broken` maps each of vswitchctl's veth pairs that lacks a device to the remaining devices.
-    - `namespaces` maps every name in /run/netns to its owner, or to None.
+    - `owned` contains the resources that vswitchctl manages.
+    - `broken` holds the remaining devices of vswitchctl's incomplete veth pairs.
+    - `namespaces` maps every name in /run/netns to its topology object, or to None.
 
-    The other fields describe only the root namespace:
+    The following fields describe only the root namespace:
 
-    - `devices` maps every device to its owner, or to None. It is used to find name conflicts and uplinks.
-    - `unopened` contains the devices that lack the promiscuous mode of a switch port.
+    - `devices` maps every device to its topology object, or to None. It is used to find name conflicts and
+      uplinks.
+    - `unopened` contains the devices that are not in promiscuous mode.
     - `taps` maps every TUN or TAP device to its Linux bridge, or to ''.
     - `foreign_bridges` contains the Linux bridges that vswitchctl did not create.
     - `addressed` holds the devices that vswitchctl did not create, except TUNs and TAPs without an address.
-    - `routes` contains vswitchctl's routes, if vswitchctl has added an address to such a device.
+    - `routes` contains vswitchctl's routes. It is filled only if vswitchctl has added an IP address to one of
+      the host's own devices.
     """
 
     owned: NetlinkState
@@ -419,17 +437,15 @@ class ObservedNetlink:
 class ObservedOvs:
     """The state that was read from the Open vSwitch database.
 
-    - `owned` contains the bridges and ports that are marked as owned by vswitchctl.
+    - `owned` contains the bridges and ports that vswitchctl manages.
     - `ofports` holds the valid OpenFlow port numbers on vswitchctl's bridges.
     - `errors` holds the `error` column of each failed interface.
-    - `names` maps every bridge and port name to its owner, or to None.
-    - `datapath_types` contains the datapaths that ovs-vswitchd supports.
-    - `foreign` lists the bridges of other programs, and their ports on vswitchctl's bridges.
-    - `foreign_ports` maps each port of another program to its bridge and VLAN, such as 'br0 tag=5'.
-    - `down` contains the tunnels that BFD reports as down, and the devices and bonds without any link. The
-      value is true if the port has worked since ovs-vswitchd added it.
-    - `heard` maps each heartbeat port to the IDs of the hosts whose heartbeats arrive.
-    - `bonds` holds the state of vswitchctl's bonds.
+    - `names` maps every bridge and port name to its topology object, or to None.
+    - `foreign` lists other programs' bridges, and the ports that they added to vswitchctl's bridges.
+    - `foreign_ports` gives the bridge and VLAN of other programs' ports, such as 'br0 tag=5'.
+    - `down` contains the ports that have no link or whose BFD session is down. A port's value is true if the
+      port has ever worked since ovs-vswitchd added it.
+    - `heard` holds, for each port that receives heartbeats, the IDs of the sending hosts.
     """
 
     owned: OvsState
@@ -457,13 +473,15 @@ class Remark:
 
 
 class TunnelEnds(NamedTuple):
-    """The underlay configuration that a topology's tunnels need on the host `owner`.
+    """The underlay configuration that a topology's tunnels need on one host.
 
-    - `device` is the underlay device, and is empty if the topology file names no device.
-    - `address` is the local tunnel address, and `mtu` is the MTU that the device must support.
-    - `routes` and `udp_ports` hold the routes to the peers and the UDP ports of the tunnels on the userspace
-      datapath.
-    - `kernel_routes` holds the routes to the peers of the tunnels on the kernel datapath.
+    - `owner` identifies the host.
+    - `device` is the NIC that carries the tunnels, or '' if the topology file names no NIC.
+    - `address` is the local tunnel address (VTEP).
+    - `mtu` is the MTU that the NIC must support.
+    - `routes` holds the routes to the tunnel peers for the userspace datapath.
+    - `udp_ports` holds the tunnels' UDP ports for the userspace datapath.
+    - `kernel_routes` holds the routes to the tunnel peers for the kernel datapath.
     """
 
     owner: Owner
@@ -476,11 +494,12 @@ class TunnelEnds(NamedTuple):
 
 
 class AnsweredGateway(NamedTuple):
-    """The gateway and NAT addresses for which this host is the active host on a physical LAN.
+    """The gateway and NAT addresses that this host currently serves on a physical LAN.
 
-    `addresses` contains (IP version, address) pairs. `heard` contains the IDs of the other hosts whose
-    heartbeats arrive. `macs` lists additional MAC addresses at which only this host receives frames, but from
-    which it never sends.
+    - `addresses` contains (IP version, address) pairs.
+    - `heard` contains the IDs of the hosts from which this host receives heartbeats.
+    - `macs` lists additional MAC addresses of this host. They are used only to receive traffic, so the host
+      must announce them to the physical switches.
     """
 
     owner: Owner
@@ -498,20 +517,20 @@ class DesiredState:
     """The complete network configuration that a host should have.
 
     - `flows` maps each bridge to its flow table.
-    - `cookies` maps flow cookies to topology objects (see `pipeline.cookies.owners_of`).
-    - `pending` maps each incomplete object to the reason, such as a missing OpenFlow port number.
-    - `meters` holds the encoded meters (see `model/meter.py`), and `meter_owners` holds their owners. Both
-      are indexed by bridge and meter ID.
-    - `remarks` describes conditions that an apply does not wait for, such as a VM that is not running.
-    - `tunnels` maps each tunnel port to its topology and the sorted names of its two bridges.
-    - `ends` lists the underlay configuration that the tunnels of each topology need.
+    - `cookies` maps each flow cookie to its topology object, such as an interface or an ACL.
+    - `pending` says why objects cannot be configured yet, for example because a port has no OpenFlow number.
+    - `meters` holds the encoded OpenFlow meters, by bridge and meter ID.
+    - `meter_owners` holds the topology object of each meter.
+    - `remarks` describes conditions that `vswitchctl apply` does not wait for, such as a stopped VM.
+    - `tunnels` maps each tunnel port to (topology, bridge, bridge). The bridge names are sorted.
+    - `ends` lists the underlay addresses and routes that each topology's tunnels need.
     - `uplinks` contains the uplink devices on the kernel datapath.
-    - `answered` contains the gateways on physical LANs for which this host is the active host.
-    - `lan_uplinks` maps each uplink port on a multi-host LAN to its topology and the sorted names of its
-      bridge and uplink.
+    - `answered` contains the gateway addresses that this host currently serves on physical LANs.
+    - `lan_uplinks` describes the uplink ports on LANs that connect several hosts. Each value is the topology
+      name, followed by the bridge and uplink names in sorted order.
     - `services` maps each namespace to the DHCP and DNS service that runs in it.
-    - `faults` maps each topology that does not compile to the error (see `reconcile/faulty_topologies.py`).
-    - `next_hop_probes` lists the next hops that the health monitor of this host probes.
+    - `faults` holds the error of each topology that does not compile.
+    - `next_hop_probes` lists the next hops whose reachability this host monitors.
     """
 
     netlink: NetlinkState = field(default_factory=NetlinkState)
@@ -544,18 +563,17 @@ class DesiredState:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The observed state of the host. The compiler reads only this state and the stored topologies.
+    """The observed state of the host that is needed to compute its desired configuration.
+
+    The stored topologies are the only other input to that computation.
 
     - `ofports` maps (bridge, port) to the OpenFlow port number.
     - `system_datapath` is true if the openvswitch kernel module is usable.
-    - `vms` describes the VMs and their NICs.
     - `linux_bridges` and `devices` hold the Linux bridges and devices that vswitchctl did not create.
-    - `host` is the host's name, which selects the local part of each topology.
-    - `carried` contains the conntrack zones that have connections transferred from another host. Such
-      connections have the mark CARRIED or RENEWED (see `model/state/conntrack.py`).
-    - `used` describes how the host uses the devices that are about to become ports of the kernel datapath.
-    - `heard` maps each heartbeat port to the IDs of the hosts whose heartbeats arrive.
-    - `moved` contains the uplink devices for which the host uses a substitute device, such as 'eth0-host'.
+    - `carried` contains the conntrack zones with entries that were copied from another host.
+    - `used` holds the host's own configuration of NICs that are about to join the kernel datapath.
+    - `heard` holds, for each port that receives heartbeats, the IDs of the sending hosts.
+    - `moved` contains the uplink NICs for which the host uses a substitute device, such as 'eth0-host'.
     - `missing_modules` contains the NAT helper modules that the kernel cannot load.
     """
 
@@ -574,11 +592,13 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class PortQueue:
-    """A Queue row or the QoS row of a port in the Open vSwitch database.
+    """A port's row in either the Queue table or the QoS table of the Open vSwitch database.
 
-    `qos` is the QoS type. `ours` is true if vswitchctl created the row. `number` is the queue ID, and is None
-    for the QoS row. `config` is the row's other_config column. `owner` is the interface for which vswitchctl
-    created the queue.
+    - `qos` is the QoS type, such as 'linux-htb'.
+    - `ours` is true if vswitchctl created the row.
+    - `number` is the queue ID, or None for a QoS row.
+    - `config` is the row's other_config column.
+    - `owner` is the interface for which vswitchctl created the queue.
     """
 
     port: PortKey

@@ -1,4 +1,4 @@
-"""The user of the current API request, and the limits that the daemon and its clients must both know."""
+"""The identity of the current API caller, and the API limits shared by the daemon and clients."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ The request's worker threads also see the value, because anyio copies the contex
 MAX_WRITE_WAIT: Final = 3600.0
 """The maximum value of the `wait` parameter of an API write request, in seconds.
 
-The factor that scales other timeouts does not apply to this limit.
+The environment variable VSWITCHCTL_TIME_SCALE, which scales timeouts, does not affect this limit.
 """

@@ -30,7 +30,10 @@ class ConnectionQuery:
 
     @property
     def whole_zones(self) -> bool:
-        """Check whether the filter matches all connections of the selected interfaces."""
+        """Check whether the filter has no condition on protocol, address, port or state.
+
+        The filter then matches entire conntrack zones.
+        """
         return not (self.protocol or self.address or self.state) and self.port is None
 
     @property

@@ -1,4 +1,4 @@
-"""API views of the intent database and its Raft cluster: the leader, the members and the quorum."""
+"""API responses that describe the topology database and its Raft cluster, such as the leader."""
 
 from __future__ import annotations
 
