@@ -25,7 +25,7 @@ class FailoverTransport(httpx.AsyncBaseTransport):
         self._find_sockets = find_sockets
         self._no_daemon = no_daemon
         self._current_host = ""
-        # Unix sockets use no TLS, but httpx would load all CA certificates if it got no TLS context.
+        # Unix sockets need no TLS. This dummy TLS context only stops httpx from loading all CA certificates.
         self._unused_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:

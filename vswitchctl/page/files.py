@@ -29,8 +29,7 @@ MEDIA_TYPES = {
 }
 
 HEADERS = {
-    # Only the web UI's own files may supply scripts and styles. The browser therefore never executes text
-    # that comes from users or VMs.
+    # Allow scripts and styles only from the web UI's files, so that text from users or VMs is never run.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self';"
     " img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
@@ -63,7 +62,7 @@ class PageFile(NamedTuple):
 def page_files() -> dict[str, PageFile]:
     """Return the files of the web UI, keyed by their path below `/ui/`.
 
-    The files are cached, so that a running daemon keeps serving the web UI of its own version.
+    The files are cached in memory, so that an upgrade on disk does not change the web UI of a running daemon.
     """
     return {
         str(path.relative_to(STATIC)): _load_file(path)
@@ -73,7 +72,10 @@ def page_files() -> dict[str, PageFile]:
 
 
 def is_built() -> bool:
-    """Return whether the graph library is installed. A running daemon notices when the library is added."""
+    """Check whether the web UI's graph library, Cytoscape.js, is installed.
+
+    If the library was installed after the daemon started, reload the cached files of the web UI.
+    """
     name = f"vendor/{SCRIPT_NAME}"
     if name not in page_files() and (STATIC / name).is_file():
         page_files.cache_clear()

@@ -19,7 +19,7 @@ VENDOR_DIRECTORY = PAGE_DIRECTORY / "static" / "vendor"
 
 SCRIPT_NAME = "cytoscape.js"
 CHECKSUM_NAME = "cytoscape.integrity"
-"""This file records the checksum of the downloaded library, as listed in package-lock.json."""
+"""The name of the file that stores the installed library's checksum from package-lock.json."""
 
 NPM_FILES = ("package.json", "package-lock.json", ".npmrc")
 NPM_TIMEOUT = 300
@@ -35,7 +35,7 @@ class DownloadError(Exception):
 
 
 def is_current(directory: Path = VENDOR_DIRECTORY) -> bool:
-    """Return whether the directory has the version of the library that the lock file names."""
+    """Check whether `directory` contains the Cytoscape.js version that package-lock.json specifies."""
     checksum_file = directory / CHECKSUM_NAME
     if not (directory / SCRIPT_NAME).is_file() or not checksum_file.is_file():
         return False
@@ -74,7 +74,7 @@ def _locked_checksum() -> str:
 
 
 def _download(project: Path) -> Path:
-    """Run npm in an empty directory, and return the directory of the library's package."""
+    """Download Cytoscape.js with npm into the empty directory `project`. Return the package's path."""
     npm = shutil.which("npm")
     if npm is None:
         raise DownloadError("npm is not installed", "install npm, for example with 'sudo apt install npm'")

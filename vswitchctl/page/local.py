@@ -20,15 +20,18 @@ from vswitchctl.errors import Unreachable
 from vswitchctl.page.files import Page
 
 FORWARDED_REQUEST_HEADERS = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
-"""Only these request headers are forwarded. The proxy authenticates with the CLI's credentials."""
+"""The HTTP request headers that the proxy forwards from the browser to the daemon.
+
+Authorization is not forwarded, because the proxy authenticates with the CLI's credentials.
+"""
 
 FORWARDED_RESPONSE_HEADERS = ("content-type", "etag", "link", "location", "retry-after", "unreachable-hosts")
 
 
 ONE_TIME_CODE_PATH = "/open/"
-"""This path, followed by a one-time code, redirects the browser to a URL with the access key.
+"""The URL path at which a browser exchanges a one-time code for the web UI's access key.
 
-The key itself must not appear in the browser's command line, which all local users can read.
+The browser is started with the code instead of the key, because all local users can read its command line.
 """
 
 

@@ -81,13 +81,19 @@ _OUTPUT, _PUSH_VLAN, _POP_VLAN, _SET_QUEUE, _DEC_TTL, _SET_FIELD, _EXPERIMENTER 
 )
 _MOVE, _LOAD, _RESUBMIT_TABLE, _OUTPUT_REG, _LEARN, _CONJUNCTION, _CT, _LEARN2 = 6, 7, 14, 15, 16, 34, 35, 45
 _OUTPUT_TRUNC, _CONTROLLER, _CLONE, _CT_CLEAR, _NAT, _CHECK_PKT_LARGER = 39, 37, 42, 43, 36, 49
-"""The standard action types (ofp_action_type), followed by the subtypes of the Nicira actions."""
+"""The numeric codes of standard OpenFlow actions (ofp_action_type) and of Nicira extension actions."""
 
 _DELETE_LEARNED = 2
-"""The flag NX_LEARN_F_DELETE_LEARNED, which deletes learned flows with the flow that learned them."""
+"""The learn action's flag NX_LEARN_F_DELETE_LEARNED.
+
+With this flag, deleting the learn action also deletes the flows that the action created.
+"""
 
 _USERDATA = 3
-"""The type of the userdata property of the action NXAST_CONTROLLER2 (NXAC2PT_USERDATA in ofp-actions.c)."""
+"""The property type that attaches userdata to a controller action (NXAST_CONTROLLER2).
+
+Open vSwitch calls it NXAC2PT_USERDATA in ofp-actions.c.
+"""
 
 _NAT_IPV4, _NAT_IPV6, _NAT_PORT = 1, 4, 16
 """The flags that show that a NAT action contains an IPv4 address, an IPv6 address or a port.
@@ -112,10 +118,10 @@ Target = Field | Bits
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """An encoded OpenFlow action.
+    """An OpenFlow action in wire format, with the details needed to check that a table allows it.
 
-    `sets` names the fields that the action writes, which its table must allow. `goes_to` is the table to
-    which the action sends the packet.
+    `sets` names the fields that the action writes. `goes_to` is the table to which the action sends the
+    packet, if any.
     """
 
     name: str
@@ -130,12 +136,12 @@ def encoded(*actions: Action) -> bytes:
 
 
 def size(parts: Sequence[Part]) -> int:
-    """Return the total size of the encoded parts in bytes."""
+    """Return the total length in bytes of a sequence of byte strings and numeric placeholders."""
     return sum(len(part) if isinstance(part, bytes) else part.size for part in parts)
 
 
 def pad(parts: Sequence[Part]) -> tuple[Part, ...]:
-    """Pad the parts to a multiple of 8 bytes, as OpenFlow requires for actions and instructions."""
+    """Pad an encoded action or instruction with zeroes to a multiple of 8 bytes, as OpenFlow requires."""
     return (*parts, bytes(-size(parts) % 8))
 
 
@@ -157,9 +163,9 @@ def _encode_nicira(subtype: int, *body: Part) -> tuple[Part, ...]:
 
 
 def _bit_range(target: Target) -> tuple[Field, int, int]:
-    """Return the field, the bit offset and the width that an action reads or writes.
+    """Return (field, bit offset, bit width) for the field or subfield that an action accesses.
 
-    A whole field has its full width, except that actions see only 12 bits of vlan_vid.
+    The width of vlan_vid is 12, because actions can access only the VLAN ID in that field.
     """
     if isinstance(target, Bits):
         return target.field, target.offset, target.width
@@ -271,12 +277,13 @@ def ct(
     helper: int = 0,
     translate: Action | None = None,
 ) -> Action:
-    """Send the packet through conntrack in a zone.
+    """Return a ct action, which sends the packet through conntrack in the given zone.
 
-    If `table` is given, the packet continues in that table with ct_state set. With `force`, a reply packet
-    creates the connection again in its own direction. `execute` sets the mark or label of the committed
-    connection. `helper` is 21 for the FTP helper, or 69 for the TFTP helper. `translate` is a NAT action. Its
-    address applies only to new connections, and existing connections keep their translation.
+    - `table` is the table in which the packet continues with ct_state set.
+    - `force` recreates the connection in the opposite direction if the packet is a reply.
+    - `execute` lists actions that set ct_mark or ct_label on the committed connection.
+    - `helper` is 21 for the FTP helper, or 69 for the TFTP helper.
+    - `translate` is a NAT action for new connections. Existing connections keep their translation.
     """
     if (execute or force or helper) and not commit:
         raise InternalError(
@@ -346,14 +353,17 @@ def ct_clear() -> Action:
 
 
 _CONTROLLER_METER = 5
-"""The type of the controller action's meter property (NXAC2PT_METER_ID in lib/ofp-actions.c)."""
+"""The property type that attaches a meter ID to a controller action.
+
+Open vSwitch calls it NXAC2PT_METER_ID in lib/ofp-actions.c.
+"""
 
 
 def controller(userdata: bytes, meter: int = 0) -> Action:
-    """Send a copy of the whole packet to the controller. `userdata` identifies the reason.
+    """Send a copy of the whole packet to the controller. `userdata` tells the controller why.
 
-    Open vSwitch limits the copies by `meter` before they leave the datapath. If `meter` is 0 or does not
-    exist, Open vSwitch uses the bridge's meter for controllers (ofproto_fix_controller_action, ofproto.c).
+    `meter` is the ID of a meter that rate-limits the copies in the datapath. If the ID is 0 or unknown, Open
+    vSwitch uses the bridge's controller meter (ofproto_fix_controller_action in ofproto.c).
     """
     userdata_property = pad((_u16(_USERDATA, 4 + len(userdata)) + userdata,))
     meter_property = [_u16(_CONTROLLER_METER, 8) + _u32(meter)] if meter else []
@@ -365,11 +375,11 @@ OFPP_TABLE = 0xFFF9
 """The reserved port number for the flow table. Nicira actions use the 16-bit numbers of OpenFlow 1.0."""
 
 _FORCE_CLONE = _encode_nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
-"""The action output(port=table,max_len=14), which sends nothing but forces a clone in the datapath.
+"""A dummy action that stops Open vSwitch from optimizing away a clone action.
 
-Open vSwitch creates a datapath clone only if the clone contains an irreversible action (reversible_actions in
-ofproto-dpif-xlate.c). That check overlooks a meter behind a resubmit, but treats a truncated output as
-irreversible.
+Open vSwitch clones a packet in the datapath only for actions that it cannot undo (reversible_actions in
+ofproto-dpif-xlate.c). It overlooks meters that are reached through a resubmit. The dummy action,
+output(port=table,max_len=14), sends nothing, but counts as impossible to undo.
 """
 
 
@@ -391,7 +401,7 @@ def apart(*actions: Action) -> Action:
 
 
 def drop() -> Action:
-    """Return an empty action, which shows the reader that a flow drops the packet."""
+    """Return an empty action. It only makes explicit in the source code that a flow drops packets."""
     return Action("drop", ())
 
 
@@ -408,9 +418,11 @@ class Spec:
 
 
 _FROM_VALUE, _TO_LOAD, _TO_OUTPUT = 1 << 13, 1 << 11, 2 << 11
-"""The header bits of a learn action's flow_mod_spec. See ovs-actions(7).
+"""The flags in the header of a learn action's flow_mod_spec. See ovs-actions(7).
 
-The bits select a constant as the source, a load as the destination, and an output as the destination.
+- `_FROM_VALUE` means that the source is a constant instead of a packet field.
+- `_TO_LOAD` adds a load action to the learned flow.
+- `_TO_OUTPUT` adds an output action to the learned flow.
 """
 
 
@@ -430,17 +442,26 @@ def _encode_spec(src: Target | int | Var, dst: Target, kind: int) -> tuple[Part,
 
 
 def copy_spec(src: Target | int | Var, dst: Target) -> Spec:
-    """Make the learned flow match `dst` against `src`, which is a constant or a field of this packet."""
+    """Return a learn action argument that makes the learned flow match the field `dst`.
+
+    The value to match comes from `src`, which is a constant or a field of the current packet.
+    """
     return Spec(_encode_spec(src, dst, 0), matches=dst.name)
 
 
 def load_spec(src: Target | int | Var, dst: Target) -> Spec:
-    """Make the learned flow set `dst` to `src`, which is a constant or a field of this packet."""
+    """Return a learn action argument that makes the learned flow set the field `dst`.
+
+    The new value comes from `src`, which is a constant or a field of the current packet.
+    """
     return Spec(_encode_spec(src, dst, _TO_LOAD), sets=dst.name)
 
 
 def output_spec(src: Target) -> Spec:
-    """Make the learned flow output to the port whose number is in this packet's field `src`."""
+    """Return a learn action argument that adds an output action to the learned flow.
+
+    The port number is read from the field `src` of the current packet.
+    """
     field, offset, width = _bit_range(src)
     return Spec((_u16(width | _TO_OUTPUT) + _u32(field.action_header) + _u16(offset),), sets="output")
 

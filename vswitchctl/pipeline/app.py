@@ -1,4 +1,4 @@
-"""The plugin interface of pipeline apps: the tables that a feature owns and the flows it compiles."""
+"""The interface for apps, which are plugins that generate the OpenFlow flows of a network feature."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ __all__ = ["APP_GROUP", "App", "MeterApp", "Part", "PartedApp", "Parts", "Readin
 APP_GROUP = "vswitchctl.apps"
 
 _installed_tables: dict[int, Table] = {}
-"""The tables that `load_apps` found. With this cache, a running daemon ignores apps installed later."""
+"""A cache of the OpenFlow tables of all loaded plugins, keyed by table number.
+
+Because of this cache, installing a plugin does not affect a running daemon.
+"""
 
 
 class App(Protocol):
@@ -43,10 +46,10 @@ class MeterApp(Protocol):
 
 
 class Part(NamedTuple):
-    """A group of flows that is compiled and cached as a unit.
+    """A group of OpenFlow flows that is generated and cached as a unit, such as the flows of a port.
 
-    `make(*inputs)` returns the flows, and must depend only on `inputs`. `name` is unique within the app, and
-    identifies the group from one compilation to the next.
+    `make(*inputs)` generates the flows, and must be a pure function. `name` is the cache key, and must be
+    unique within the plugin.
     """
 
     name: Hashable
@@ -55,10 +58,10 @@ class Part(NamedTuple):
 
 
 class Parts(NamedTuple):
-    """A list of items, such as ports, that each have their own group of flows.
+    """A list of items, such as ports, whose OpenFlow flows are cached separately for each item.
 
-    `part(item)` returns the group, and must depend only on the item. The compiler skips an item if the
-    identical object was in the previous compilation.
+    `part` is a pure function that returns the flow group for one item. It is not called again while the item
+    remains the same Python object.
     """
 
     items: Sequence[Any]
@@ -66,7 +69,7 @@ class Parts(NamedTuple):
 
 
 def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
-    """Yield each `Part`, and expand each `Parts` collection into one `Part` for each item."""
+    """Flatten a mix of single flow groups (`Part`) and lists of groups (`Parts`) into single groups."""
     for group in parts:
         if isinstance(group, Parts):
             yield from map(group.part, group.items)
@@ -76,9 +79,9 @@ def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
 
 @runtime_checkable
 class ReadingApp(App, Protocol):
-    """An app that declares which attributes of `Switch` it reads.
+    """A plugin that declares which attributes of the bridge's configuration (`Switch`) it reads.
 
-    The compiler reuses the app's flows while these attributes do not change.
+    The plugin's flows are cached until one of these attributes changes.
     """
 
     @property
@@ -87,7 +90,7 @@ class ReadingApp(App, Protocol):
 
 @runtime_checkable
 class PartedApp(ReadingApp, Protocol):
-    """An app that compiles its flows in parts, so that a change recompiles only what it affects."""
+    """A plugin that generates its flows in groups, so that a change rebuilds only the affected groups."""
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]: ...
 
@@ -121,9 +124,10 @@ def load_apps() -> tuple[App, ...]:
 
 
 def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
-    """Return the tables of the pipeline by number. Raises InternalError if two tables have the same name.
+    """Return the built-in OpenFlow tables and the tables that plugins add, keyed by table number.
 
-    The tables of an app belong to the pipeline if the app inserts at least one of them into a stage.
+    A plugin is skipped if none of its tables is inserted into a pipeline stage. Raises InternalError if two
+    tables have the same name or number.
     """
     tables = dict(BY_ID)
     for app in apps:
@@ -140,18 +144,21 @@ def collect_tables(apps: Iterable[App]) -> dict[int, Table]:
 
 
 def installed_tables() -> Mapping[int, Table]:
-    """Return the built-in tables and the tables that the installed apps insert, by number."""
+    """Return the built-in OpenFlow tables and the installed plugins' tables, keyed by table number."""
     if not _installed_tables:
         load_apps()
     return _installed_tables
 
 
 def find_table(table_id: int) -> Table | None:
-    """Return the table with this number. The apps are loaded only if the table is not built in."""
+    """Return the OpenFlow table with this number, or None.
+
+    The built-in tables are searched first, to avoid loading the plugins.
+    """
     return BY_ID.get(table_id) or installed_tables().get(table_id)
 
 
 def is_learned_table(table_id: int) -> bool:
-    """Check whether the switch adds the flows of this table itself."""
+    """Check whether an OpenFlow table is filled by learn actions instead of by the controller."""
     table = find_table(table_id)
     return table is not None and table.learned

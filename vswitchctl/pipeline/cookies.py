@@ -1,7 +1,11 @@
-"""Flow cookies, which identify the topology object (the owner) and the rule that a flow was compiled from.
+"""Build and decode flow cookies, which link each OpenFlow flow to an object such as an ACL.
 
-A cookie has 64 bits: the byte 0x76 ('v'), a 40-bit BLAKE2b hash (RFC 7693) of the owner's name, and a 16-bit
-rule number. An ACL rule keeps this number when other rules are inserted before it (`intent/rule_places.py`).
+A cookie consists of three fields:
+- The byte 0x76 ('v') marks the flows of vswitchctl.
+- A 40-bit BLAKE2b hash (RFC 7693) of the object's name identifies the object.
+- A 16-bit number identifies a rule within the object.
+
+Inserting an ACL rule does not renumber the rules after it. See `intent/rule_places.py`.
 """
 
 from __future__ import annotations
@@ -41,9 +45,9 @@ MASK = 0xFF << 56
 RULE_BITS = 16
 
 LEARNED_RULE = 0xFFFF
-"""The rule number in the cookies of flows that the switch adds with a learn action.
+"""The reserved rule number in a flow cookie that marks the flow as created by a learn action.
 
-These flows belong to vswitchctl, but the daemon neither installs them nor deletes them as stale.
+The daemon does not install learned flows, and does not delete them as stale.
 """
 
 
@@ -53,11 +57,14 @@ def _hash_owner(owner: Owner) -> int:
 
 
 _cached_owner_hash = lru_cache(maxsize=65536)(_hash_owner)
-"""The cached hashes of the topology objects that own flows. Many objects own no flows and need no entry."""
+"""A cached version of the function that hashes an object's name into a flow cookie.
+
+Use it only for objects that have flows, so that the many objects without flows do not fill the cache.
+"""
 
 
 def cookie(owner: Owner, rule: int = 0) -> int:
-    """Return the flow cookie for an owner and a rule number.
+    """Return the flow cookie that identifies a topology object, such as an ACL, and one of its rules.
 
     Raises InternalError if the rule number does not fit into 16 bits.
     """
@@ -78,12 +85,15 @@ def rule_number(value: int) -> int:
 
 
 def without_rule(value: int) -> int:
-    """Return a cookie with its rule number set to 0. The result is a key of `DesiredState.cookies`."""
+    """Clear the rule number in a flow cookie, so that the cookie identifies only the topology object."""
     return value >> RULE_BITS << RULE_BITS
 
 
 def beginning(owner: Owner) -> bytes:
-    """Return the cookie bytes with which every `FlowValue` of this owner begins."""
+    """Return the first 6 bytes of the cookie, which all flows of one topology object have in common.
+
+    An encoded flow value (`FlowValue`) starts with these bytes.
+    """
     return cookie(owner).to_bytes(8, "big")[: -RULE_BITS // 8]
 
 
@@ -111,10 +121,10 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
 
 
 def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
-    """Return a map from flow cookies to the objects of a topology.
+    """Return a dictionary for looking up which topology object a flow cookie belongs to.
 
-    The key of an object is its cookie with rule number 0. Each ACL rule also has an entry, which maps its
-    full cookie to 'acls/NAME/NUMBER'.
+    Objects such as networks and ACLs are keyed by their cookie with the rule number set to 0. Individual ACL
+    rules are keyed by their full cookie, and are named 'acls/NAME/NUMBER'.
     """
     owners = (Owner(topology.name, entity) for entity in entities(topology))
     rules = {
@@ -125,10 +135,10 @@ def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
 
 
 def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None:
-    """Return the owner and the rule number that a cookie identifies.
+    """Decode a flow cookie into the topology object and the rule number that produced the flow.
 
-    `owners` is the result of `owners_of`. The rule number is 0 if the flow belongs to no rule. Return None if
-    vswitchctl did not create the cookie or if the owner no longer exists.
+    `owners` maps cookies to topology objects. The rule number is 0 if the flow belongs to no rule. Return
+    None if vswitchctl did not create the cookie or if the object no longer exists.
     """
     owner = owners.get(without_rule(value)) if is_ours(value) else None
     if owner is None:
@@ -138,8 +148,9 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
 
 
 def shown_rule(owner: Owner | None, rule: int) -> int:
-    """Return the rule number that is shown to users.
+    """Convert a flow's internal rule number to the number that users see.
 
-    For a router, the result is the position of the route or NAT rule in its list in the topology file.
+    The two differ only for routers. Users see routes and NAT rules numbered by their list position in the
+    topology file.
     """
     return place_in_list(rule) if owner is not None and owner.entity.startswith("routers/") else rule

@@ -16,10 +16,10 @@ _FLOW = re.compile(
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
 )
 _UNNAMED_KEY = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
-"""Matches a kernel flow key that ovs-vswitchd prints without a name and does not accept as input.
+"""A pattern for kernel match fields that ovs-vswitchd prints without a name and cannot parse.
 
-See format_generic_odp_key in lib/odp-util.c. For example, Linux 5.18 and later report IPv6 extension headers
-as `key32(00 00/00 00)`.
+For example, on Linux 5.18 and later, IPv6 extension headers appear as `key32(00 00/00 00)`. See
+format_generic_odp_key in lib/odp-util.c.
 """
 
 _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
@@ -28,16 +28,16 @@ _NON_FORWARDING_ACTION = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
     r"|userspace\(.*\bcontroller\(.*\)"
 )
-"""Matches the datapath actions that do not forward a packet.
+"""A pattern for datapath actions that do not forward the packet, such as pop_vlan.
 
-A packet with only such actions counts as dropped, even if the daemon receives a copy.
+A flow counts as a drop if all its actions match this pattern. Sending a copy to the controller does not count
+as forwarding.
 """
 
 _LENGTH_CHECK = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
-"""Matches the datapath action that branches on the packet length.
+"""A pattern for the datapath action check_pkt_len, which branches on the packet length.
 
-Oversized packets always go to the daemon, so the branch for short packets decides whether the flow counts as
-a drop.
+Drop detection ignores the branch for oversized packets, because they always go to the controller.
 """
 
 _DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
@@ -59,11 +59,11 @@ _HEADERS = {
         for part in ("type", "code")
     },
 }  # fmt: skip
-"""Maps a protocol and a field of a datapath flow to the field's names in `ofproto/trace`."""
+"""Translates datapath field names to `ofproto/trace` names, such as ('eth', 'src') to dl_src."""
 
 
 Ports = Mapping[tuple[str, int], tuple[str, str, int]]
-"""Maps a datapath type and a datapath port number to the bridge, the device and the OpenFlow port."""
+"""A mapping from (datapath type, datapath port number) to (bridge, device, OpenFlow port number)."""
 
 
 class Megaflow(NamedTuple):

@@ -22,7 +22,7 @@ _APPLY_ACTIONS, _GOTO_TABLE, _METER = 4, 1, 6
 
 @dataclass(frozen=True, slots=True)
 class DecodedFlow:
-    """A flow in text form. `table_name` is the table's number if the pipeline has no such table."""
+    """An OpenFlow flow in text form. For an unknown table, `table_name` holds the table number."""
 
     table_name: str
     priority: int

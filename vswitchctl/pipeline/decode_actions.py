@@ -148,7 +148,7 @@ def _ct(action: bytes) -> str:
 
 
 def _controller(action: bytes) -> str:
-    """Decode a controller action. Raises KeyError if it has a property that the encoder never produces."""
+    """Decode a controller action. Raises KeyError for properties other than userdata and a meter ID."""
     kind, length = unpack_from(">HH", action, 16)
     if kind != 3 or not 4 <= length <= len(action) - 16:
         raise KeyError(kind)

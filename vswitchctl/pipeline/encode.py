@@ -1,8 +1,8 @@
-"""Encode flows as bytes, and refuse any flow that its table does not allow.
+"""Encode OpenFlow flows as bytes, and check that their tables allow their matches and actions.
 
-A `Template` computes the byte layout once, and then packs each flow with one `Struct`. A `TemplateSet` packs
-several related flows at once. Matches use the field order of Open vSwitch and omit full masks, so a flow dump
-returns exactly the same bytes.
+For speed, similar flows share a precomputed `Template`. A `TemplateSet` encodes several related flows at
+once. Matches are encoded exactly as Open vSwitch encodes them, so they can be compared with a flow dump byte
+for byte.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ MatchValue = int | tuple[int | Var, int] | Var
 """The value of a match field: an exact value, a (value, mask) pair, or a template variable."""
 
 Match = Mapping[Field | Bits, MatchValue]
-"""Maps fields or register bits to match values. The bits of one register merge into one masked match."""
+"""The match of a flow: a mapping from each field or register bit range to its required value.
+
+Several bit ranges of one register are encoded as a single masked match.
+"""
 
 _GOTO_TABLE, _APPLY_ACTIONS, _METER = 1, 4, 6
 """The OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
@@ -40,7 +43,7 @@ _COOKIE = "cookie"
 
 
 class _FieldMatch:
-    """Combines all bits that a flow matches in one field into one value and one mask."""
+    """Merges a flow's matches on different bits of the same field into one value/mask pair."""
 
     def __init__(self, field: Field) -> None:
         self.field = field
@@ -142,7 +145,10 @@ def _check_actions(table: Table, actions: Sequence[Action], goto: Table | None) 
 
 
 def _resolve_next(table: Table) -> Table:
-    """Return the built-in table that `goto=NEXT` leads to. `inserted_tables.py` may redirect the flow."""
+    """Return the first built-in table of the next pipeline stage, as the target of `goto=NEXT`.
+
+    `inserted_tables.py` may later change the target to a plugin's table.
+    """
     stage = STAGE_AHEAD.get(table.id)
     if stage is None:
         raise InternalError(f"table '{table.name}' cannot use goto=NEXT, because no stage follows it")
@@ -180,10 +186,10 @@ def _encode_instructions(actions: Sequence[Action], goto: Table | None) -> list[
 
 
 class _TemplateBase:
-    """The base class of flow templates, which are filled with a cookie and the values of variables.
+    """The base class of flow templates, which are OpenFlow flows with variables to fill in.
 
-    `vars` lists the variables in the order in which their values follow the cookie. `tables` names the
-    template's tables in error messages.
+    Callers pass a cookie, and then one value for each variable name in `vars`. `tables` is used only in error
+    messages.
     """
 
     def __init__(self, tables: str, variables: tuple[str, ...], parts: Sequence[Part]) -> None:
@@ -193,7 +199,7 @@ class _TemplateBase:
         self._limits = _forbidden_bits(self._names, parts)
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
-        """Return the cookie, followed by the values of the variables in their declared order."""
+        """Return the flow cookie and the template variables' values as a tuple, ordered as in `self.vars`."""
         return (cookie, *values.values()) if tuple(values) == self.vars else self._in_order(cookie, values)
 
     def _in_order(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
@@ -224,13 +230,14 @@ def _raise_invalid_row(
 
 
 class Template(_TemplateBase):
-    """A template for flows that differ only in their cookie and in the values of variables.
+    """A template for OpenFlow flows that differ only in a few values, such as a port number.
 
-    `vars` lists the variables of the match, the actions, the meter and the priority, in this order. The
-    timeouts are in seconds, and 0 disables a timeout. `flags` contains ofp_flow_mod_flags. `meter` is the ID
-    of a meter that packets pass before any action.
+    - The timeouts are in seconds, and 0 disables a timeout.
+    - `flags` contains ofp_flow_mod_flags.
+    - `meter` is the ID of a meter that is applied before the actions.
+    - `vars` lists the variable names in the order: match, actions, meter, priority.
 
-    The constructor raises InternalError if the table does not allow the flow.
+    The constructor raises InternalError if the table does not allow the match or the actions.
     """
 
     def __init__(
@@ -273,10 +280,11 @@ class Template(_TemplateBase):
         return Flow(data[: self._key_size], data[self._key_size :])
 
     def each(self, cookie: int, name: str, column: Sequence[int], **values: int) -> Iterable[Entry]:
-        """Encode one flow for each value in `column`, which is assigned to the variable `name`.
+        """Encode a series of flows that differ in only one match value, such as an IP address.
 
-        That variable may occur only in the match, so all flows share their encoded actions. Raises
-        InternalError if a variable is missing, unknown or too large.
+        The template variable `name` takes each value of the list `column` in turn. The variable must not
+        occur in the actions, because all flows share them. Raises InternalError if a variable is missing,
+        unknown or too large.
         """
         if name in self._outside_match:
             raise InternalError(
@@ -295,7 +303,7 @@ class Template(_TemplateBase):
         return frozenset(term.var for part in numbers for term in part.terms)
 
     def rows(self, rows: Iterable[tuple[int, ...]]) -> FlowTable:
-        """Encode one flow for each row. A row contains the cookie and the variables in declared order."""
+        """Encode one flow per tuple. A tuple holds the cookie, then a value for each name in `self.vars`."""
         columns = list(zip(*rows, strict=True))
         if not columns:
             return {}
@@ -335,10 +343,10 @@ class TemplateSet(_TemplateBase):
 
     @cached_property
     def of(self) -> Callable[..., Iterator[Entry]]:
-        """Return a function that encodes one flow from each template, using positional arguments.
+        """Return a function that encodes one flow from each template in this set.
 
-        The arguments are the cookie and the variables in declared order. The function raises InternalError if
-        a value is too large.
+        Call the function with the flow cookie, followed by a value for each variable in `self.vars`. It
+        raises InternalError if a value is too large.
         """
         refuse = partial(_raise_invalid_row, self._tables, self._names, self._limits)
         return generate_packer(list(zip(self._names, self._limits, strict=True)), self._halves, refuse)
@@ -354,7 +362,10 @@ def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | 
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
-    """Return a mask of forbidden bits for each variable, so that its value fits every field that uses it."""
+    """Return, for each template variable, a mask of the bits that must be 0 in its value.
+
+    The masks are used to detect values that do not fit into their OpenFlow fields.
+    """
     allowed = dict.fromkeys(columns, -1)
     for part in parts:
         if isinstance(part, Number):

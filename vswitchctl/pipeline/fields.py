@@ -142,7 +142,7 @@ ARP_REQUEST, ARP_REPLY = 1, 2
 
 @dataclass(frozen=True, slots=True)
 class Prerequisite:
-    """A match that a flow must contain before it may use a dependent field.
+    """An OpenFlow match prerequisite. For example, matching tcp_dst requires nw_proto=6.
 
     The flow must match `field` with one of `values`. Only the bits in `mask` are compared.
     """
@@ -154,15 +154,15 @@ class Prerequisite:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Field:
-    """An OpenFlow field, named as in ovs-ofctl.
+    """The definition of an OpenFlow field, such as nw_src.
 
-    Each field has exactly one instance, so matches can use the instance as a dictionary key.
-
-    `header` is the OXM header without a mask, and `action_header` identifies the field in Nicira actions.
-    `bits` is the number of significant bits. `order` is the field's position in a match that Open vSwitch
-    writes. `maskable` is true if a flow may match a part of the field. `always_masked` is true if Open
-    vSwitch writes even a full mask. `experimenter` is the ID between the header and the value of an
-    experimenter field.
+    Each field has exactly one instance, which can be used as a dictionary key.
+    - `header` is the OXM header for a match without a mask.
+    - `action_header` is the header that Nicira actions use for the field.
+    - `bits` is the field's width.
+    - `order` is the field's position when Open vSwitch encodes a match.
+    - `always_masked` is true if Open vSwitch includes a mask in exact matches.
+    - `experimenter` is the experimenter ID that follows the header, if any.
     """
 
     name: str
@@ -208,8 +208,7 @@ _TCP, _UDP, _SCTP = ((*_IP, _require("nw_proto", proto)) for proto in (PROTO_TCP
 _ICMP = (*_IPV4, _require("nw_proto", PROTO_ICMP))
 _ICMPV6 = (*_IPV6, _require("nw_proto", PROTO_ICMPV6))
 _TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
-# Open vSwitch accepts a match on a connection's ports without ct_nw_proto, but then omits the ports from
-# flow dumps.
+# A match on conntrack ports needs ct_nw_proto, or Open vSwitch silently omits the ports from flow dumps.
 _CT_PORTS = (
     *_TRACKED,
     _require("ct_nw_proto", PROTO_TCP, PROTO_UDP, PROTO_SCTP, PROTO_ICMP, PROTO_ICMPV6),
@@ -235,9 +234,10 @@ def _declare_field(
     prereq: tuple[Prerequisite, ...] = (),
     experimenter: bytes = b"",
 ) -> Field:
-    """Declare a field. Fields must be declared in the order in which Open vSwitch writes them.
+    """Create an OpenFlow field definition, and register it in `FIELDS`.
 
-    `nxm` is the field's older NXM class and number, if Open vSwitch still uses them in actions.
+    Declare fields in the order in which Open vSwitch encodes them in a match. `nxm` is the field's legacy NXM
+    (class, number), if Open vSwitch still uses that form in actions.
     """
     header, action_header = (
         oxm_class << 16 | number << 9 | length
@@ -328,4 +328,4 @@ METADATA = _declare_field("metadata", OXM, 2, 8)
 BY_HEADER: dict[int, Field] = {
     header & ~0x1FF: field for field in FIELDS.values() for header in (field.header, field.action_header)
 }
-"""The decoder's index of all fields. The key is an OXM header without its mask bit and length."""
+"""The lookup table for decoding match fields. The key is the OXM header without mask bit and length."""

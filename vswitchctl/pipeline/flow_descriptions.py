@@ -31,10 +31,12 @@ from vswitchctl.pipeline.tables import PUNT
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """The display names for the numbers in a bridge's flows.
+    """Lookup tables that replace numeric IDs with readable names when flows are shown to users.
 
-    `networks` is indexed by network tag, `ports` by OpenFlow port number, `sets` by ACL set number, and
-    `routers` by router number.
+    - `networks` maps VLAN tags to network names.
+    - `ports` maps OpenFlow port numbers to port names.
+    - `sets` maps the ID of each combination of ACLs to the ACL names.
+    - `routers` maps router IDs to router names.
     """
 
     networks: Mapping[int, str] = field(default_factory=dict)
@@ -71,7 +73,7 @@ def table_word(number: int) -> str:
 
 
 def match_words(text: str, names: Names) -> str:
-    """Describe a match from `decode.describe` in words, such as 'network red-web, to MAC 02:...'."""
+    """Translate a match from ovs-ofctl syntax into words, such as 'network red-web, to MAC 02:...'."""
     words = [_field_words(*part.partition("=")[::2], names) for part in text.split(",") if part]
     return ", ".join(dict.fromkeys(filter(None, words))) or "anything"
 
@@ -133,7 +135,7 @@ def _state_words(text: str) -> str:
 
 
 def action_words(text: str, names: Names) -> str:
-    """Describe actions from `decode.describe` in words, such as 'network red-web, then port_security'."""
+    """Translate actions from ovs-ofctl syntax into words, such as 'remove VLAN tag, decrement TTL'."""
     words = [_action_words(part, names) for part in split_actions(text)]
     return ", ".join(filter(None, words)) or "drop"
 
@@ -150,9 +152,9 @@ def split_actions(text: str) -> list[str]:
 
 
 _PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
-"""Matches the auxiliary actions of a packet-in, which descriptions omit.
+"""A pattern for actions that are hidden from the readable description of a flow.
 
-The action that loads `punt_reason` is already described as "send to the daemon".
+Sending a packet to the daemon takes several actions, but the description says "send to the daemon" only once.
 """
 
 
@@ -271,7 +273,7 @@ _ACTION_FORMATTERS = (
         lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
     ),
     (re.compile(r"ct\((.*)\)$"), _ct_words),
-    # Omit a separate nat action, because a trace repeats the actions that are nested in `ct`.
+    # Hide standalone nat actions, which a trace prints as duplicates of the nat action inside `ct`.
     (re.compile(r"nat(\(.*)?$"), lambda match, _: ""),
     (re.compile(r"clone\((.*)\)$"), lambda match, names: f"a copy ({action_words(match[1], names)})"),
     (re.compile(r"learn\(.*"), lambda match, _: "learn the sender's address"),

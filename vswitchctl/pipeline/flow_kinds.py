@@ -1,9 +1,8 @@
-"""Group flows into kinds, so that testing one flow shows whether a datapath supports the whole group.
+"""Group similar flows, so that one test flow per group shows whether a datapath supports them.
 
-Flows of one kind have the same table, match fields and actions, and differ only in their values. A datapath
-that lacks a feature refuses every flow that uses the feature. A few dozen test flows therefore cover a
-hundred thousand flows. If support may depend on a value, as in an unknown action, each value is a separate
-kind.
+The flows of a group (a "kind") have the same table, match fields and action types. They differ only in values
+such as addresses, so they need the same datapath features. A few dozen test flows therefore cover a hundred
+thousand flows. Unknown actions are compared in full, because their arguments may affect support.
 """
 
 from __future__ import annotations
@@ -15,34 +14,38 @@ from struct import Struct
 from vswitchctl.model.flow import FlowKey, FlowValue
 
 HEAD = 14
-"""The number of bytes before the instructions in a `FlowValue`. They hold the cookie, timeouts and flags."""
+"""The size in bytes of the cookie, timeouts and flags that precede an encoded flow's instructions."""
 
 APPLY_ACTIONS, METER = b"\x00\x04", b"\x00\x06"
 """The encoded OpenFlow instruction types (ofp_instruction_type, OpenFlow 1.4.1 section 7.2.4)."""
 
 OUTPUT, SET_FIELD = b"\x00\x00", b"\x00\x19"
-"""The standard action types (ofp_action_type) whose values do not affect datapath support."""
+"""The type codes of the output and set_field actions (ofp_action_type).
+
+Datapath support for these actions does not depend on the ordinary port number or the value that is set.
+"""
 
 LOAD, CONJUNCTION = b"\x00\x00\x23\x20\x00\x07", b"\x00\x00\x23\x20\x00\x22"
-"""The Nicira actions whose values do not affect datapath support.
+"""The codes of the Nicira actions load and conjunction.
 
-See NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
+Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
+NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
 """
 
 RESERVED = b"\xff"
 """The first byte of all reserved OpenFlow port numbers, which start at OFPP_MAX (0xffffff00)."""
 
 CT_STATE = b"\x00\x01\xd3"
-"""The header of a masked match on ct_state (NXM_NX_CT_STATE).
+"""The OXM header of a masked match on ct_state (NXM_NX_CT_STATE).
 
-The value of this match matters, because a datapath may support only some of the state flags.
+Flows with different ct_state flags are tested separately, because a datapath may support only some flags.
 """
 
 MAX_CACHED_LAYOUTS = 16
-"""The maximum number of cached byte layouts for flows with the same table and the same lengths.
+"""The maximum number of cached byte patterns for classifying flows, per table and flow size.
 
-If the values of an action affect datapath support, each flow has its own layout. Searching all these layouts
-would take longer than parsing the flow.
+In the worst case, every flow needs its own pattern. Searching an unlimited cache would then be slower than
+parsing the flow.
 """
 
 Kind = tuple[int, bytes, bytes]
@@ -100,13 +103,13 @@ def _significant_length(action: bytes) -> int:
 
 
 class Kinds:
-    """Classifies flows by the datapath features they use, and caches byte layouts to avoid parsing."""
+    """Classifies flows by the datapath features they need. A cache avoids parsing similar flows again."""
 
     def __init__(self) -> None:
         self._layouts = defaultdict[tuple[int, int, int], list[tuple[Struct, tuple[bytes, ...], Kind]]](list)
 
     def of(self, key: FlowKey, value: FlowValue) -> Kind:
-        """Return the same result as the function `kind`, from the cache if possible."""
+        """Return a flow's table, match fields and action types, from the cache if possible."""
         candidates = self._layouts[key[0], len(key), len(value)]
         data = key + value
         for layout, signature, flow_kind in candidates:
@@ -120,9 +123,10 @@ class Kinds:
 
 
 def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
-    """Return a `Struct` that extracts the bytes that classify a flow from its joined key and value.
+    """Return a `Struct` for recognizing flows of the same structure without parsing them.
 
-    The extracted bytes include all length fields.
+    From the encoded flow (`key + value`), the `Struct` extracts all length fields and the bytes that affect
+    datapath support.
     """
     formats, start = ["1s2x"], 3
     while start + 4 <= len(key):

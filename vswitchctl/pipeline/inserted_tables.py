@@ -1,8 +1,8 @@
-"""Connect the tables that apps insert into a stage to the rest of a bridge's pipeline.
+"""Route packets through the OpenFlow tables that plugins add to a bridge's pipeline.
 
-An app encodes its flows without knowing the other apps, so a flow that enters a stage leads to the stage's
-first built-in table. If an inserted table has flows on a bridge, the linker redirects the entering flows of
-that bridge to the inserted table. The flows of all other bridges do not change.
+Plugins do not know about each other, so their flows initially jump to built-in tables. This module rewrites
+the jumps so that packets visit the added tables first. An added table is skipped on bridges where it has no
+flows.
 """
 
 from __future__ import annotations
@@ -21,28 +21,31 @@ from vswitchctl.pipeline.stages import STAGE_AHEAD
 from vswitchctl.pipeline.tables import NEXT, Table
 
 _GOTO_TABLE, _APPLY_ACTIONS, _EXPERIMENTER = 1, 4, 0xFFFF
-"""Two instruction types and an action type from OpenFlow 1.4.1 sections 7.2.4 and 7.2.5."""
+"""The OpenFlow type codes of Goto-Table, Apply-Actions and experimenter actions.
+
+See OpenFlow 1.4.1 sections 7.2.4 and 7.2.5.
+"""
 
 _RESUBMIT, _CT, _CLONE = (NICIRA, 14), (NICIRA, 35), (NICIRA, 42)
 _TABLE_OFFSETS = {_RESUBMIT: 12, _CT: 18}
 """The byte offset of the table number in a resubmit or ct action (lib/ofp-actions.c of Open vSwitch)."""
 
 AppFlows = Mapping[Hashable, FlowTable]
-"""The flows of one app, grouped by the name of the `Part` that produced them."""
+"""The OpenFlow flows of one plugin, divided into named groups that are cached separately."""
 
 
 class TableLinker:
-    """Redirects a bridge's flows through inserted tables, and caches the result for unchanged flows."""
+    """Rewrites a bridge's flows so that packets visit the tables that plugins add. Results are cached."""
 
     def __init__(self, apps: Sequence[App]) -> None:
         inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
         self._inputs: tuple[list[Table], Owner] | None = None
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
-        """The input flows and the output flows of the last call to `link`, by app name."""
+        """A cache of each plugin's flows before and after their table jumps were last rewritten."""
 
     def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
-        """Return the flows of the bridge, changed so that packets pass the inserted tables."""
+        """Return the bridge's flows, rewritten so that packets visit the tables that plugins add."""
         tables = [table for table, app in self._app_names.items() if _has_flows(flows.apps[app], table)]
         if self._inputs != (tables, bridge):
             self._inputs, self._previous = (tables, bridge), {}
@@ -62,7 +65,7 @@ class TableLinker:
         }
         for table in tables:
             if self._app_names[table] == app:
-                # Packets that match no flow continue, unless the app has its own default flow.
+                # Add a table-miss flow that goes to the next table, unless the plugin defines its own.
                 key, value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
                 if not any(key in part for part in parts.values()):
                     linked["default flow", table] = _redirect_part({key: value}, tables)
@@ -80,9 +83,10 @@ def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
 
 
 def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) -> FlowValue:
-    """Rewrite a flow's jumps, so that packets pass the tables that apps have inserted.
+    """Rewrite a flow's table jumps, so that packets visit the tables that plugins add.
 
-    A jump into a pipeline stage goes to the stage's first inserted table whose number is above `source_id`.
+    Plugin tables run at the start of a pipeline stage. A jump to a stage is therefore redirected to the
+    stage's first plugin table after the flow's own table, `source_id`.
     """
     for offset in _find_jumps(value):
         for table in tables:
@@ -93,7 +97,7 @@ def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) ->
 
 
 def _find_jumps(value: FlowValue) -> Iterator[int]:
-    """Yield the offset of each table number that a flow sends packets to."""
+    """Yield the byte offset of the target table number in each goto_table, resubmit and ct of a flow."""
     for kind, start, end in _split(value, HEAD, len(value)):
         if kind == _GOTO_TABLE:
             yield start + 4
@@ -112,7 +116,7 @@ def _find_action_jumps(value: FlowValue, list_start: int, list_end: int) -> Iter
 
 
 def _split(value: FlowValue, start: int, end: int) -> Iterator[tuple[int, int, int]]:
-    """Yield the type, the start and the end of each instruction or action in a list."""
+    """Yield (type, start offset, end offset) for each encoded OpenFlow instruction or action."""
     while start < end:
         kind, length = unpack_from(">HH", value, start)
         yield kind, start, start + length

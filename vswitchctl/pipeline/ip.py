@@ -48,9 +48,10 @@ _FRAGMENT, _MAX_EXTENSIONS = 44, 8
 class IpPacket:
     """A parsed IP packet.
 
-    `whole` is the packet without Ethernet padding. `length` is the payload length according to the IP header,
-    and `payload` is the part of the payload that the frame contains. `first` is true for an unfragmented
-    packet and for a first fragment.
+    - `whole` is the IP header and the payload, without Ethernet padding.
+    - `length` is the payload length according to the IP header.
+    - `payload` is shorter than `length` if the frame was truncated.
+    - `first` is true for an unfragmented packet and for a first fragment.
     """
 
     version: int
@@ -106,10 +107,10 @@ def _read_v6(src_mac: bytes, dst_mac: bytes, ip: bytes) -> IpPacket | None:
 
 
 def _find_upper_layer(whole: bytes) -> tuple[int, int, bool] | None:
-    """Skip the IPv6 extension headers, and return the upper-layer protocol and its offset.
+    """Skip the IPv6 extension headers, and return (upper-layer protocol, offset, first).
 
-    The third value is false for a non-first fragment. Return None if the headers are truncated or too
-    numerous.
+    `first` is true for an unfragmented packet and for a first fragment. Return None if the extension headers
+    are truncated or too numerous.
     """
     protocol, offset, first = whole[6], 40, True
     for _ in range(_MAX_EXTENSIONS):

@@ -1,4 +1,4 @@
-"""The byte layouts of flow templates. One `Struct` packs the constant bytes and the values of each flow."""
+"""Encode OpenFlow flows quickly, by filling values into a precomputed `struct` format."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ Column = Sequence[int]
 
 @dataclass(frozen=True, slots=True)
 class Var:
-    """A template variable, which receives its value when a flow is encoded."""
+    """A named placeholder in a flow template, such as a port number that differs for each flow."""
 
     name: str
 
 
 class Term(NamedTuple):
-    """The bits that one template variable contributes to an encoded number.
+    """Describes how to shift and mask a variable's value to place it in a field of an encoded flow.
 
-    The bits are `((value >> right) << left) & mask`. A negative `right` shifts to the left.
+    The formula is `((value >> right) << left) & mask`. A negative `right` shifts to the left.
     """
 
     var: str
@@ -37,9 +37,10 @@ class Term(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Number:
-    """A big-endian number of `size` bytes, which is the bitwise OR of `base` and the variables in `terms`.
+    """A placeholder for a big-endian integer of `size` bytes in a flow template.
 
-    `limit` gives the bits that each variable may set. Any other bit would overwrite a neighbouring value.
+    The integer is the bitwise OR of the constant `base` and the variables in `terms`. `limit` holds a mask of
+    allowed bits for each variable, so that variables cannot overwrite each other.
     """
 
     size: int
@@ -64,7 +65,7 @@ def number(size: int, value: int | Var, *, shift: int = 0, limit: int, base: int
 
 
 def joined(parts: Iterable[Part]) -> list[Part]:
-    """Return the parts with adjacent byte strings merged."""
+    """Simplify the pieces of a flow template by concatenating adjacent byte strings."""
     merged: list[Part] = []
     for is_constant, group in groupby(parts, lambda part: isinstance(part, bytes)):
         run = list(group)
@@ -76,9 +77,10 @@ _FORMAT = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
 def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
-    """Convert the numbers in a layout to sizes that `Struct` can pack.
+    """Convert the 6-byte and 16-byte integers of a flow template to sizes that `struct` supports.
 
-    A 6-byte number absorbs the two constant bytes before it. A 16-byte number becomes two 8-byte numbers.
+    A 6-byte integer is merged with the two constant bytes before it. A 16-byte integer is split into two
+    8-byte integers.
     """
     literal = b""
     for part in parts:
@@ -104,17 +106,17 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
 
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
-    """Return the `Struct` that packs a layout, and the byte strings and numbers that are its arguments."""
+    """Return a `Struct` for encoding a flow template, and the constants and placeholders to pack."""
     items = list(_to_packable_sizes(parts))
     formats = (f"{len(item)}s" if isinstance(item, bytes) else _FORMAT[item.size] for item in items)
     return Struct(">" + "".join(formats)), items
 
 
 class Layout:
-    """A byte layout that is prepared for fast packing.
+    """A precomputed binary format that quickly encodes flows from the values of template variables.
 
-    The method `one` packs a single flow, and the method `many` packs a batch. `names` lists the template
-    variables in order.
+    The method `one` encodes a single flow, and the method `many` encodes a batch. Both expect the values in
+    the order of `names`.
     """
 
     def __init__(self, parts: Sequence[Part], names: Sequence[str]) -> None:
@@ -123,8 +125,7 @@ class Layout:
         self._items = [
             item if isinstance(item, bytes) else _build_column_function(item, index) for item in items
         ]
-        # The arguments of `Struct.pack` are selected from one tuple. That tuple contains the flow's
-        # variables, then the numbers computed from the variables, and then the constant bytes.
+        # Precompute where each `Struct.pack` argument is in the tuple (variables, derived values, constants).
         numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
         derived = {(item.base, item.terms): item for item in numbers}
         self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
@@ -152,7 +153,7 @@ class Layout:
         return self._struct.pack(*self._pick(values + self._constants))
 
     def many(self, columns: Sequence[Column], rows: int) -> Iterator[bytes]:
-        """Pack `rows` records. `columns` contains one sequence of values for each template variable."""
+        """Encode a batch of `rows` flows. `columns` has one list of values for each template variable."""
         arguments = [repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._items]
         return map(self._struct.pack, *arguments) if arguments else repeat(b"", rows)
 
@@ -169,7 +170,7 @@ def _is_plain_variable(item: Number) -> bool:
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
-    """Return a function that computes an encoded number from the template variables of one flow."""
+    """Return a function that computes an integer field of a flow from the template variables' values."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if len(terms) == 1 and terms[0][2] >= 0:

@@ -1,8 +1,8 @@
-"""Generate a Python function that packs a set of related flows, as `collections.namedtuple` generates code.
+"""Generate Python code at run time that quickly encodes a set of related OpenFlow flows.
 
-A full compilation calls such a function for each port, MAC address and IP address. The generated code keeps
-the values in local variables and uses precomputed constants. It takes a third of the time of a generic
-function that looks up how to encode each value.
+Speed matters, because flows are encoded for every port, MAC address and IP address. The generated code uses
+local variables and precomputed constants, and takes a third of the time of a generic encoder.
+`collections.namedtuple` generates code in a similar way.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ def generate_packer(
 ) -> Callable[..., Iterator[Entry]]:
     """Generate a function that accepts the values of template variables and returns encoded flows.
 
-    `halves` contains the layouts of each flow's key and value, in alternation. `limits` lists each variable
-    with its forbidden bits. The generated function calls `refuse` to raise an error if a value is too large
-    or the number of values is wrong.
+    - `limits` lists each variable's name with a mask of the bits that must be 0.
+    - `halves` has two byte templates per flow. The first contains the match, and the second the actions.
+    - `refuse` is called to raise an error if a value is too large or the number of values is wrong.
     """
     distinct = {half: f"half{index}" for index, half in enumerate(dict.fromkeys(halves))}
     struct, items = packed([part for half in distinct for part in half])

@@ -1,8 +1,8 @@
-"""Packet-in and packet-out: packets that flows punt to the daemon, and the daemon's replies.
+"""Send (punt) packets from the switch to the daemon, and build the daemon's packet-out replies.
 
-A flow punts a copy with `tenant_punt`, and the opcode tells the daemon the reason. The app that compiles such
-flows declares their handlers in `answers`. If the daemon is not running, the copy is lost, and the flow still
-applies its other actions to the original packet.
+Each packet-in carries an opcode that gives the reason, such as an expired TTL. Plugins register a handler for
+each opcode that their flows use. Only a copy of the packet is punted, so a flow's remaining actions still
+work if the daemon is not running.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ MAGIC = 0x76
 """The first byte of the userdata in vswitchctl's packet-ins. Flow cookies begin with the same byte."""
 
 SHARED = bytes([MAGIC, 0])
-"""The prefix of the userdata in packet-ins from table punt.
+"""The first bytes of the userdata in packet-ins that are rate-limited per tenant.
 
-A hash of the tenant's name follows the prefix. The opcode is in a register.
+A hash of the tenant's name follows these bytes. The reason for the packet-in is stored in a register.
 """
 
 OFPP_CONTROLLER = 0xFFFFFFFD
@@ -53,12 +53,21 @@ The daemon's replies use this number as in_port, so that they can leave through 
 
 
 class Opcode(IntEnum):
-    """The reason for a packet-in, which is in the second byte of the userdata or in a register."""
+    """The reason why the switch sent a packet to the daemon.
+
+    The packet-in carries this code in a register or in the second byte of its userdata.
+    """
 
     REJECT_SENDER = 1
-    """An outbound ACL rule rejected the packet. The reply leaves through the packet's ingress port."""
+    """An outbound ACL rule rejected the packet.
+
+    The daemon sends a TCP reset or an ICMP error directly out of the packet's ingress port.
+    """
     REJECT_RECEIVER = 2
-    """An inbound ACL rule rejected the packet. The reply passes through the pipeline to the sender."""
+    """An inbound ACL rule rejected the packet.
+
+    The daemon returns a TCP reset or an ICMP error to the sender through the OpenFlow tables.
+    """
     LOG = 16
     """The packet matched an ACL rule with logging. The daemon logs the packet and sends no reply."""
     TIME_EXCEEDED = 3
@@ -70,28 +79,35 @@ class Opcode(IntEnum):
     NEXT_HOP = 5
     """The MAC address of a next hop or a virtual IP is unknown or out of date."""
     OUTER_NEIGHBOUR = 10
-    """The MAC address of a destination in the outer subnet of a NAT router is unknown or out of date."""
+    """A NAT router needs to resolve or refresh the MAC address of a neighbour in its outside subnet."""
     FORGOTTEN = 8
-    """The ACLs denied a TCP segment of a connection that conntrack may have lost.
+    """The ACLs denied a TCP segment, possibly because its conntrack entry was lost.
 
-    The segment's receiver may have opened the connection.
+    The segment may be a legitimate reply, so the daemon tries to recover the connection.
     """
     ASKED = 9
-    """The ACL rules have checked a segment that the daemon sent to recover a lost TCP connection."""
+    """A test segment has returned to the daemon after the ACL check.
+
+    The daemon sends these segments to find out whether it may restore a TCP connection that conntrack lost.
+    """
     RENEWED = 6
-    """Conntrack has seen only one direction of a transferred connection, and needs packets in both."""
+    """A connection was copied from another switch, and conntrack has seen only one direction of it.
+
+    The daemon must confirm the connection, because conntrack needs packets in both directions.
+    """
     VLAN_PROBE = 32
-    """Another host's switch has replied to a VLAN probe of this host."""
+    """The packet is another host's reply to a probe that this host sent to test a VLAN."""
 
 
 @dataclass(frozen=True, slots=True)
 class PacketIn:
-    """A packet-in. Every field except `bridge` is untrusted.
+    """A packet that the switch sent to the daemon. Every attribute except `bridge` is untrusted.
 
-    `cookie` and `table` belong to the flow that sent the packet. After `tenant_punt`, the cookie is
-    meaningful only for `Opcode.LOG`. `fields` maps the names of the registers and in_port to their values,
-    and a missing field is 0. `data` is the frame as it was in that table. `share` identifies the tenant, and
-    is empty if the tenant is unknown.
+    - `table` is the table of the flow that sent the packet.
+    - `cookie` is that flow's cookie. With per-tenant rate limiting, it is valid only for ACL logging.
+    - `fields` holds in_port and the registers by name. A missing entry means 0.
+    - `data` is the Ethernet frame, including changes by earlier tables.
+    - `share` is a hash of the tenant's name, or empty if the tenant is unknown.
     """
 
     bridge: str
@@ -158,16 +174,16 @@ def punt(opcode: Opcode) -> Action:
 def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
     """Return the actions that send a copy of a packet to the daemon, within the tenant's rate limit.
 
-    `table` is the table of the calling flow. The packet-in comes from table punt, so a register carries the
-    opcode and the original table.
+    The actions resubmit the packet to the `punt` table, which applies the limit. They first save the reason
+    (`opcode`) and the current `table` in a register for the daemon to read.
     """
     return [load(PUNT_REASON, table.id << 8 | opcode), resubmit(PUNT)]
 
 
 def send_in_share(tenant: str = "", meter: int = 0) -> Action:
-    """Return the controller action for one tenant in table punt.
+    """Return the action that sends a tenant's packets to the daemon, rate-limited by `meter`.
 
-    The userdata contains a hash of the tenant's name, which is the same on all bridges.
+    A hash of the tenant's name in the userdata lets the daemon recognize the tenant on any bridge.
     """
     share = blake2b(tenant.encode(), digest_size=6).digest() if tenant else b""
     return controller(SHARED + share, meter)
@@ -183,9 +199,9 @@ def continue_in(
 ) -> PacketOut:
     """Return a packet-out that sets the given registers and injects a frame into `table`.
 
-    The frame cannot leave through `in_port`. A frame needs a real `in_port` if it crosses a patch port and
-    then passes conntrack. Otherwise, Open vSwitch 3.1 finds no ingress port and drops the frame
-    (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c).
+    The switch never sends the frame out of `in_port`, which defaults to the controller port. Pass a real port
+    if the frame will cross a patch port and then go through conntrack. Otherwise, Open vSwitch 3.1 drops the
+    frame (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c).
     """
     loads = (load(bits, value) for bits, value in registers.items())
     return PacketOut(data, encoded(*loads, resubmit(table)), in_port)

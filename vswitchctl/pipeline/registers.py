@@ -68,15 +68,18 @@ LEARN = Bits(REG[2], 0, 1, "learn")
 """This bit is set if the switch may learn the packet's source MAC address on the ingress port."""
 
 NO_FLOOD = Bits(REG[2], 1, 1, "no_flood")
-"""This bit forbids flooding. It is set if the packet came from a link outside the broadcast tree."""
+"""This bit forbids flooding a packet that arrived on a link outside the loop-free broadcast tree."""
 
 FLOOD_PART = Bits(REG[2], 8, 8, "flood_part")
-"""The number of flooding flows that the packet has passed, if a network has too many ports for one flow."""
+"""The index of the next batch of ports to flood the packet to.
+
+Flooding is split into batches if a network has too many ports for one OpenFlow flow.
+"""
 
 MESH = Bits(REG[2], 16, 8, "mesh")
-"""The number of the overlay from which the packet arrived, or 0 if the packet came through no tunnel.
+"""The ID of the overlay (tunnel mesh) that the packet arrived from, or 0 if it was not tunnelled.
 
-The special value SERVICE marks the traffic of a DHCP and DNS service.
+The reserved value 0xFF marks traffic to and from a network's DHCP and DNS service.
 """
 
 ZONE = Bits(REG[3], 0, 16, "zone")
@@ -86,7 +89,7 @@ DENIED = Bits(REG[3], 16, 1, "denied")
 """This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
 
 ACL_SET = Bits(REG[4], 0, 32, "acl_set")
-"""The number of the ACL set that checks the packet at its ingress port or output port."""
+"""The ID of the combination of ACLs that applies to the packet's ingress port or output port."""
 
 ROUTER = Bits(REG[7], 0, 32, "router")
 """The number of the router that handles the packet."""
@@ -98,16 +101,20 @@ An IPv4 address uses only the first register.
 """
 
 NEXT_HOP_WORDS = tuple(Bits(REG[8 + number], 0, 32, f"next_hop{number}") for number in range(4))
-"""The four registers that hold the packet's next hop or virtual IP, most significant word first.
+"""The four registers that hold the IP address to resolve to a MAC address.
 
-An IPv4 address uses only the first register.
+The address is a next hop or a virtual IP, stored with the most significant word first. An IPv4 address uses
+only the first register.
 """
 
 NEXT_HOP_MAC = Bits(REG[2], 2, 2, "next_hop_mac")
 """The state of the next hop's MAC address: 0 is unknown, 1 is stale, and 2 is recently learned."""
 
 ARP_LEARNED = Bits(REG[2], 4, 1, "arp_learned")
-"""This bit is set after table gateway has learned the sender of an ARP packet and resubmitted the packet."""
+"""This bit stops the `gateway` table from learning twice from the same ARP packet.
+
+The table sets the bit when it learns the sender's address and resubmits the packet.
+"""
 
 SCRATCH = Bits(METADATA, 0, 48, "scratch")
 """Temporary storage, for example to swap two MAC addresses."""
@@ -129,23 +136,32 @@ unknown.
 """
 
 ASKING = Bits(REG[5], 5, 1, "asking")
-"""This bit marks a packet that the daemon created to check a lost TCP connection against the ACL rules."""
+"""This bit marks a test packet from the daemon.
+
+The packet tests whether the ACLs allow a TCP connection whose conntrack entry was lost.
+"""
 
 NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
 NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
-"""These bits are set after nat_out_done or nat_in_done has sent the packet through conntrack again."""
+"""These bits record that the packet has made a second conntrack pass after outbound or inbound NAT."""
 
 NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
 """The MTU of the network that the packet is routed to."""
 
 PUNT_REASON = Bits(REG[6], 0, 16, "punt_reason")
-"""The table that sends a copy of the packet to the daemon (high byte), and the opcode (low byte)."""
+"""The register bits that tell the daemon where a packet-in came from and why.
+
+The high byte is the OpenFlow table number, and the low byte is the reason code.
+"""
 
 ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
-"""The network in which the packet was sent to a gateway. It is 0 if this bridge has not routed the packet."""
+"""The ID of the network that the packet was in before routing, or 0 if this bridge did not route it."""
 
 PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
-"""The cookie of the ACL rule that sends a packet to the daemon for logging. It overlaps `SCRATCH`."""
+"""The field that tells the daemon which ACL rule a logged packet matched.
+
+The field holds the rule's flow cookie, and shares its bits with the temporary storage `SCRATCH`.
+"""
 
 REGISTERS: dict[str, Bits] = {
     bits.name: bits

@@ -9,10 +9,10 @@ __all__ = ["Stage"]
 
 
 class Stage(Enum):
-    """A section of the pipeline. The stages follow table classify in this order.
+    """A group of OpenFlow tables with one task, such as routing. Stages are listed in pipeline order.
 
-    `entry_id` is the number of the built-in table through which packets enter the stage. `free_ids` are the
-    numbers that inserted tables may have. Inserted tables run before the stage's built-in tables.
+    `entry_id` is the number of the built-in table at which the stage starts. `free_ids` lists the table
+    numbers that are available to plugins. A plugin's tables run before the stage's built-in tables.
     """
 
     PORT_SECURITY = 10, range(8, 10)
@@ -31,4 +31,4 @@ class Stage(Enum):
 
 
 STAGE_AHEAD = {table_id: stage for stage in reversed(Stage) for table_id in range(stage.entry_id)}
-"""Maps a table number to the first pipeline stage whose built-in tables come after that table."""
+"""Maps each OpenFlow table number to the next pipeline stage, such as table 0 to port security."""

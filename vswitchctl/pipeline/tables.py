@@ -76,10 +76,11 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """An OpenFlow table.
+    """The definition of an OpenFlow table.
 
-    `next` has the names of the tables that its flows may go to or resubmit to. If `learned` is True, the
-    switch adds the flows itself. An app sets `stage` to insert the table at the start of that stage.
+    - `next` names the tables that are allowed as targets of goto_table and resubmit.
+    - `learned` is true if learn actions fill the table.
+    - `stage` lets a plugin insert the table at the start of a pipeline stage, such as routing.
     """
 
     id: int
@@ -103,10 +104,10 @@ class Table:
 
 
 NEXT = Table(-1, "next")
-"""With `goto=NEXT`, a flow passes the packet on without naming a table.
+"""A placeholder for `goto` that means "continue with the rest of the pipeline".
 
-From a built-in table, the packet continues with the next stage. From an inserted table, the packet continues
-with the remaining tables of the same stage.
+In a built-in table, it leads to the next pipeline stage. In a table that a plugin added, it leads to the next
+table of the same stage.
 """
 
 

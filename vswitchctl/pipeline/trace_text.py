@@ -55,9 +55,9 @@ class Output(NamedTuple):
 
 
 class Fork(NamedTuple):
-    """The bridge and the table in which a packet continues after conntrack (recirculation).
+    """The point at which a traced packet resumes after conntrack (recirculation).
 
-    `flow` contains the packet's fields at that point.
+    `flow` contains the packet's header fields and metadata at that point.
     """
 
     bridge: str
@@ -80,15 +80,15 @@ class LengthCheck(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Traced:
-    """One path of a packet, up to conntrack.
+    """The parsed `ofproto/trace` output for a packet, up to its recirculation through conntrack.
 
-    `final` is the packet at the end of the path. `commits` has the conntrack zones that store its connection.
+    - `final` holds the packet's fields at the end of the trace.
+    - `commits` lists the conntrack zones in which the connection is committed.
+    - `mirror_port` is set if the packet was dropped because it arrived on a mirror's output port.
+    - `measured` is the packet length check on the path, if any.
 
-    `measured` is None if the packet's length did not matter. Otherwise, the steps after the length check
-    apply to a short packet, and `final` is the packet as it was at that check.
-
-    `mirror_port` names the ingress port if the switch drops the packet because that port is the output port
-    of a mirror.
+    If there is a length check, the later steps assume a short packet, and `final` shows the packet at the
+    check.
     """
 
     flow: str
@@ -103,10 +103,10 @@ class Traced:
 
 @dataclass
 class _BridgeState:
-    """The parser's state for one bridge of a trace. A patch port nests another bridge inside this bridge.
+    """The parser's state for one bridge's section of the `ofproto/trace` output.
 
-    `step` is the index of the last matched flow. `bodies` maps the indentation of action lines to the index
-    of their flow.
+    Sections are nested when the packet crosses a patch port. `step` is the index of the last matched flow.
+    `bodies` records the flow at each indentation level, so that action lines are assigned to the right flow.
     """
 
     bridge: str
@@ -149,7 +149,7 @@ class _TraceParser:
                 self._action(text, indent)
 
     def _is_in_punt_table(self, line: str, indent: int) -> bool:
-        """Return whether a line belongs to table punt, which handles only a copy of the packet."""
+        """Check whether a trace line is from the `punt` table, which only copies packets to the daemon."""
         if self.punt_column is not None and indent > self.punt_column:
             return True
         rule = _RULE.match(line)
@@ -157,11 +157,10 @@ class _TraceParser:
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
-        """Check whether a line belongs to the trace branch for oversized packets.
+        """Check whether a trace line describes what would happen to an oversized packet.
 
-        Open vSwitch prints both branches of a length check. The branch for oversized packets comes first, and
-        is indented like an action. The remaining actions of the checking flow are printed again between the
-        branches.
+        After check_pkt_larger, Open vSwitch prints both outcomes. It first prints the oversized case,
+        indented like an action. It then repeats the flow's remaining actions, and prints the normal case.
         """
         if length_check := _LENGTH_CHECK.match(text):
             self.measures, self.long = (indent, int(length_check[1])), False
@@ -176,7 +175,7 @@ class _TraceParser:
         return self.long
 
     def _leave(self, indent: int) -> None:
-        """Pop the nested bridges whose heading is indented at least as far as the current line."""
+        """Close the nested bridge sections of the trace that have ended, judging by the indentation."""
         while len(self.levels) > 1 and indent <= self.levels[-1].indent:
             self.levels.pop()
 
@@ -220,17 +219,16 @@ class _TraceParser:
         elif text == "pop_vlan":
             level.vid = None
         executed = self.actions[step] if step >= 0 else []
-        # Open vSwitch prints `drop` after an action such as ct that produces no datapath action of its own.
-        # That line is not a real drop.
+        # Ignore the spurious `drop` that Open vSwitch prints if a ct action yields no datapath action.
         if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
 
 def parse_trace(text: str) -> Traced:
-    """Parse a trace up to the point at which the packet enters conntrack.
+    """Parse `ofproto/trace` output up to the point at which the packet enters conntrack.
 
-    For each continuation after conntrack, the result contains only the starting point. Raises ValueError if
-    the text is not a trace.
+    The result records where the packet resumes after conntrack, but not the steps that follow. Raises
+    ValueError if the text is not a trace.
     """
     first, *rest = _SECTION.split(f"\n{text}")
     flow = _text_after("Flow: ", first)
@@ -241,8 +239,7 @@ def parse_trace(text: str) -> Traced:
     for line in first.split("\nFinal flow:")[0].split("\n"):
         reader.line(line)
     final = _text_after("Final flow: ", first) or "unchanged"
-    # Open vSwitch prints recirculations in the order of their creation, so the first sections belong to the
-    # path that was just parsed.
+    # Open vSwitch prints recirculations in order, so the first ones belong to the ct actions parsed above.
     branches = [
         _text_after("Flow: ", branch) or flow
         for head, branch in zip(rest[::2], rest[1::2], strict=False)

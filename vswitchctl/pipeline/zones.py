@@ -9,14 +9,14 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO, NAT_IN, NAT_OUT
 
 ZoneUse = tuple[int, int]
-"""A conntrack zone, and the cookie of the interface or router that uses the zone."""
+"""A conntrack zone number, paired with the flow cookie that identifies its interface or router."""
 
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
 _LOAD_ZONE_PREFIX = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
-"""The encoded action that loads the zone register, without the value in its last 8 bytes.
+"""The byte pattern for finding the action that loads a conntrack zone number into a register.
 
-See NXAST_REG_LOAD in ovs-actions(7).
+The zone number is in the 8 bytes after the pattern. See NXAST_REG_LOAD in ovs-actions(7).
 """
 
 _INSTRUCTIONS_OFFSET = 14
@@ -24,12 +24,15 @@ _INSTRUCTIONS_OFFSET = 14
 
 
 def select_zone_flows(flows: FlowTable) -> FlowTable:
-    """Return the flows of the tables that send packets into a conntrack zone."""
+    """Return only the flows in the OpenFlow tables that assign conntrack zones to packets."""
     return {key: flows[key] for key in flows if key[0] in _TABLES}
 
 
 def zone_use(key: FlowKey, value: FlowValue) -> ZoneUse | None:
-    """Return the conntrack zone that a flow selects and its owner's cookie, or None if it selects no zone."""
+    """Return (zone, cookie) if a flow assigns a conntrack zone to packets, and None otherwise.
+
+    The cookie identifies the interface or router that uses the zone.
+    """
     if table_id(key) not in _TABLES:
         return None
     offset = value.find(_LOAD_ZONE_PREFIX, _INSTRUCTIONS_OFFSET)
@@ -46,7 +49,7 @@ def zone_uses(flows: FlowTable) -> set[ZoneUse]:
 
 
 def block_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
-    """Return a copy of the flows in which every flow that selects one of `zones` drops its packets."""
+    """Return a copy of the flows that drops packets instead of sending them to the conntrack `zones`."""
     return {
         key: value[:_INSTRUCTIONS_OFFSET] if (use := zone_use(key, value)) and use[0] in zones else value
         for key, value in flows.items()

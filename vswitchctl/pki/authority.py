@@ -35,9 +35,10 @@ from vswitchctl.settings import Settings
 
 
 def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
-    """Yield the details of the CA, host, database member and API server certificates.
+    """Yield the details of each certificate on this host, such as its names and expiry time.
 
-    A missing certificate is reported only if the settings require it. Raises OSError.
+    This covers the certificates of the CA, the host, the database cluster and the API server. A missing
+    certificate is reported only if the settings require it. Raises OSError.
     """
     pki = Directory(settings.pki_dir)
     yield from _inspect_directory(pki, settings.host, needed=bool(settings.peer_listen))
@@ -229,7 +230,7 @@ def subject_alt_names(certificate: x509.Certificate) -> tuple[str, ...]:
 
 
 def address_options(host: str, names: Iterable[str]) -> str:
-    """Return the --address options that make `vswitchctl pki issue HOST` include `names`."""
+    """Format certificate names as --address options for the command `vswitchctl pki issue HOST`."""
     return "".join(f" --address {name}" for name in names if name not in (host, *LOOPBACK_NAMES))
 
 
@@ -247,8 +248,7 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
     error messages.
     """
     remedy = "issue the certificate on the host where the CA was created, or create a CA: vswitchctl pki init"
-    # If the CA certificate exists without its key, the CA is on another host. Do not suggest creating a
-    # second CA.
+    # A CA certificate without its key means that another host has the CA, so do not suggest creating one.
     if directory.ca.exists():
         host, flags = names[0], address_options(names[0], names)
         remedy = (

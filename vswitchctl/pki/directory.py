@@ -30,9 +30,9 @@ class Directory:
 
     @property
     def members(self) -> Directory:
-        """Return the directory of the certificates that database members present to each other.
+        """Return the directory of the certificates that OVSDB cluster members present to each other.
 
-        These certificates have a separate CA, because ovsdb-server treats any client with such a certificate
-        as a cluster member with full write access.
+        The cluster has its own CA, because ovsdb-server gives full write access to every client with a
+        certificate from that CA.
         """
         return Directory(self.path / "database")

@@ -24,13 +24,13 @@ _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an install
 def compile_candidate(
     loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
 ) -> DesiredState:
-    """Return the desired state that this host would have with the proposed topology `candidate`.
+    """Compute the devices and flows that this host would need for the proposed topology `candidate`.
 
-    The caller must pause the reconcile loop. Ports that do not exist yet get the port numbers that an apply
-    would request. The compiler caches unchanged parts, so the cost depends on the size of the change.
+    The caller must pause the reconcile loop. The OpenFlow port numbers of new ports are predicted. Unchanged
+    flows come from a cache, so the run time depends on the size of the change.
 
-    Raises InternalError if the candidate does not compile, or makes another topology fail. A topology that
-    already fails without the candidate does not cause this error.
+    Raises InternalError if the proposed topology does not compile, or if it breaks a topology that compiled
+    before.
     """
     stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
     current = stored.get(candidate.topology.name)
@@ -60,9 +60,9 @@ def compile_candidate(
 def _predict_port_numbers(
     desired: DesiredState, known: Mapping[PortKey, int]
 ) -> Iterator[tuple[PortKey, int]]:
-    """Predict the OpenFlow port numbers that the driver will allocate for new ports.
+    """Predict the OpenFlow port numbers that new ports will get.
 
-    With these numbers, a plan compiles the same flows that the apply will need.
+    The prediction lets a preview of a change show the same flows that will later be installed.
     """
     numbering = OfportAllocator(known)
     return (
@@ -71,7 +71,10 @@ def _predict_port_numbers(
 
 
 def filter_topology_flows(desired: DesiredState, topology: str) -> DesiredState:
-    """Return the desired state with only the flows of one topology's bridges and of shared bridges."""
+    """Return a copy of the desired state without the flows of unrelated topologies' bridges.
+
+    Flows are kept for the bridges of `topology` and for the shared underlay bridges that carry tunnels.
+    """
     owners = {name: spec.owner for name, spec in desired.ovs.bridges.items()}
     flows = {
         bridge: table

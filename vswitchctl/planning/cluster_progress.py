@@ -1,8 +1,8 @@
-"""Track an apply, rollback or destroy until every affected host has reported its result.
+"""Track a topology change until every affected host has reported success or failure.
 
-The only information about other hosts is their status reports in the intent database. A host that has not
-reported counts as neither failed nor done. If a host must remove the topology, the change creates a status
-row that the host deletes after the removal.
+Each host writes a status row to the shared database. A host that has not reported yet counts as still
+running. To track the removal of a topology, a status row is created for the host, and the host deletes the
+row when it has finished.
 """
 
 from __future__ import annotations
@@ -27,10 +27,11 @@ Reports = Mapping[str, Report]
 
 @dataclass(frozen=True, slots=True)
 class _AffectedHosts:
-    """The hosts that an operation affects.
+    """The hosts that a topology change affects.
 
-    `hosts` contains the other hosts that must apply the topology. `left` contains the hosts that must remove
-    the topology. `here` is true if the operation also affects this host.
+    - `hosts` lists the remote hosts that must apply the topology.
+    - `left` lists the hosts that must remove the topology.
+    - `here` is true if the local host is affected.
     """
 
     hosts: frozenset[str]
@@ -39,7 +40,7 @@ class _AffectedHosts:
 
 
 class ClusterOperations:
-    """Combines the local progress of operations with the reports of other hosts. The class is thread-safe."""
+    """Tracks the progress of topology changes on the local and remote hosts. It is thread-safe."""
 
     def __init__(self, host: str, operations: Operations, reporting: Database) -> None:
         self._host = host
@@ -50,11 +51,11 @@ class ClusterOperations:
         self._spread: OrderedDict[str, _AffectedHosts] = OrderedDict()
 
     def begin(self, kind: Literal["apply", "rollback"], stored: Stored, since: int) -> OperationView:
-        """Start tracking an apply or a rollback on all affected hosts. See `Operations.begin`."""
+        """Start tracking the progress of applying or rolling back a topology on all affected hosts."""
         name, here = stored.topology.name, stored.concerns(self._host)
         view = self._operations.begin(kind, name, stored.generation, since, here=here)
         reports = self._database.reports(name).items()
-        # Do not wait again for an unresponsive host that an earlier generation removed from the topology.
+        # Ignore hosts that an earlier change removed from the topology, because they may never respond.
         dropped = {host for host, report in reports if report.generation == stored.generation} - stored.hosts
         removed_hosts = frozenset(dropped) if stored.hosts else frozenset[str]()
         return self._follow(view, _AffectedHosts(stored.hosts - {self._host}, removed_hosts, here))
@@ -81,9 +82,9 @@ class ClusterOperations:
         )
 
     def is_here_alone(self, operation_id: str) -> bool:
-        """Return whether an operation affects only this host.
+        """Check whether an operation affects only the local host.
 
-        For such an operation, `get` does not block, and `at_end` signals the end of the whole operation.
+        If so, reading its progress never blocks, and the operation is complete as soon as this host finishes.
         """
         return operation_id not in self._spread
 
@@ -133,7 +134,10 @@ def _combine_progress(own: OperationView, spread: _AffectedHosts, reports: Repor
 
 
 _STATE_PRECEDENCE = OperationState.RUNNING, OperationState.FAILED
-"""An operation is running while it runs on any host. After that, it has failed if any host has failed."""
+"""The order of precedence for combining the hosts' states into the overall state of an operation.
+
+Running overrides failed, and failed overrides done.
+"""
 
 
 def _apply_progress(host: str, report: Report | None, generation: int) -> HostProgress:
@@ -148,7 +152,8 @@ def _apply_progress(host: str, report: Report | None, generation: int) -> HostPr
 def _removal_progress(host: str, report: Report | None, generation: int) -> HostProgress:
     """Return the progress of a host that must remove a topology.
 
-    The removal is done if the host has deleted its status report or has reported a later generation.
+    The removal counts as done if the host has deleted its status report, or has reported on a newer version
+    of the topology.
     """
     if report is None or report.generation > generation:
         return HostProgress(host=host, state=OperationState.DONE)

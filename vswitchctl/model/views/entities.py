@@ -1,4 +1,4 @@
-"""API views of topology objects, of a topology's version history and of validation results."""
+"""The API's data models for networks, routers, groups, QoS, topology versions and validation."""
 
 from __future__ import annotations
 

@@ -75,7 +75,8 @@ FieldValue = str | int | float | bool
 class NewEvent:
     """An event that has not been given a sequence number and a timestamp yet.
 
-    `topology` and `entity` are empty if the event is not about a topology or a topology object.
+    `entity` names the affected object, such as 'nodes/web1'. `topology` and `entity` are empty if they do not
+    apply to the event.
     """
 
     kind: EventKind
@@ -115,7 +116,7 @@ class EventView(View):
 
     @cached_property
     def line(self) -> str:
-        """Return the event as JSON. The result is cached, so all subscribers share one encoding."""
+        """Return the event as JSON. The JSON is cached, so it is generated once for all subscribers."""
         return self.model_dump_json()
 
 
@@ -125,10 +126,11 @@ class HostEventView(EventView, OnHost):
 
 @dataclass(frozen=True, slots=True)
 class EventFilter:
-    """A filter for events. An event must match every field that is not empty.
+    """A filter that selects the events that a subscriber receives.
 
-    `kinds` contains event kinds such as 'drift.found', or subjects such as 'drift'. `entity` is a name such
-    as 'nodes/web1', with an optional 'TOPOLOGY/' prefix.
+    An event must match every field that is not empty.
+    - `kinds` lists event kinds such as 'drift.found', or whole categories such as 'drift'.
+    - `entity` names an object such as 'nodes/web1', with an optional 'TOPOLOGY/' prefix.
     """
 
     kinds: frozenset[str] = frozenset()
@@ -145,5 +147,5 @@ class EventFilter:
         )
 
     def concerns(self, subject: str) -> bool:
-        """Check whether the filter can match any event with the given subject, such as 'port'."""
+        """Check whether the filter can match events of a category, such as 'port' for 'port.down'."""
         return not self.kinds or any(kind.partition(".")[0] == subject for kind in self.kinds)

@@ -20,20 +20,20 @@ FlowPlace = tuple[str, int, int, bytes]
 
 @dataclass(frozen=True, slots=True)
 class FlowQuery:
-    """A query for OpenFlow flows. A flow must match every filter that is set.
+    """The options for listing OpenFlow flows. A flow is listed if it passes every given filter.
 
-    - `bridge` defaults to all bridges of vswitchctl. `table` is a name or a number.
-    - `port` is an interface such as 'web1:eth0', a device or a link.
-    - `network`, `tenant`, `acl` and `port` accept a plain name or 'topology/name'.
-    - `rule` is the number of a rule in `acl` or `entity`.
+    - `bridge` defaults to all bridges that vswitchctl manages.
+    - `table` is the name or number of an OpenFlow table.
+    - `port` names an interface such as 'web1:eth0', a device or a link.
+    - `network`, `tenant`, `acl` and `port` accept 'name' or 'topology/name'.
+    - `rule` is a rule number within the selected ACL or topology object.
     - `cookie` is a number, optionally followed by '/MASK'.
-    - `match` contains 'field=value' texts, and selects the flows that could match such a packet.
-    - `packet` gives all headers of a packet in the syntax of ovs-fields(7), and selects the flows that the
-      packet hits. Omitted headers count as absent. Flows that are shadowed by a higher priority are included
-      only with source=diff.
-    - `sort` sets the order. 'table' sorts by table, priority and match, and 'none' does not sort.
+    - `match` lists 'field=value' pairs. A flow is listed if it could match a packet with these values.
+    - `packet` describes a complete packet in the syntax of ovs-fields(7). The flows that it hits are listed.
+    - With source=diff, `packet` also lists the flows that a higher priority shadows.
+    - `sort` sets the order. The value 'table' sorts by table, priority and match.
     - `window` is the number of seconds over which traffic rates are measured.
-    - `after` is the pagination cursor for sort=table. Only flows after the cursor are returned.
+    - `after` is the pagination cursor for sort=table.
     """
 
     bridge: str | None = None

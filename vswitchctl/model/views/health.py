@@ -149,14 +149,17 @@ class HealthView(OnHost):
 
 
 ReadHealth = Callable[[Collection[PartKind]], Sequence[HealthView]]
-"""A function that returns the health of this host's components of the given kinds.
+"""The type of a function that reports the health of this host's network components.
 
-An empty collection of kinds selects all components.
+The argument lists the component types to report, such as 'uplink'. If it is empty, all are reported.
 """
 
 
 def worst_health(views: Iterable[HealthView]) -> HealthView | None:
-    """Return the first of the views with the worst health, or None if there are no views."""
+    """Return the health report with the worst status, or None if there are no reports.
+
+    In a tie, the first report wins.
+    """
     order = list(Health)
     return min(views, key=lambda view: order.index(view.health), default=None)
 
@@ -164,7 +167,7 @@ def worst_health(views: Iterable[HealthView]) -> HealthView | None:
 def is_switch_stopped(views: Iterable[HealthView]) -> bool:
     """Check whether the health reports show that ovs-vswitchd is stopped or unresponsive.
 
-    Every request to an unresponsive ovs-vswitchd would wait for a timeout.
+    The caller can then skip requests to ovs-vswitchd, which would only time out.
     """
     return any(view.kind == "switch" and view.health in (Health.DOWN, Health.UNKNOWN) for view in views)
 

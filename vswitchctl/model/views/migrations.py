@@ -76,13 +76,13 @@ class Departure(NamedTuple):
     """The source host's report on a completed or aborted live migration.
 
     All times are in milliseconds, measured with the source host's clock.
-
-    - `time` is the time of the report since the Unix epoch.
-    - `handover` identifies the switch-over. If a user aborted the migration, `handover` is the migration's
-      ID, and the durations are 0.
-    - `still` is how long the VM had been paused at the switch-over.
+    - `time` is the Unix timestamp of the report.
+    - `handover` is the ID of the switch-over to the destination host.
+    - `still` is how long the VM was paused before the switch-over.
     - `cleared` is the time from the switch-over until the source host finished cleaning up.
-    - `paused` is the total downtime, or 0 if libvirt did not measure the downtime.
+    - `paused` is the VM's total downtime, or 0 if libvirt did not measure it.
+
+    If a user aborted the migration, `handover` is the migration's ID, and all durations are 0.
     """
 
     time: int
@@ -151,9 +151,9 @@ class MigrationView(View):
 
     @property
     def took_ms(self) -> int:
-        """Return the milliseconds until the VM ran on the destination host.
+        """Return the milliseconds from the migration's start until the VM ran on the destination host.
 
-        If the VM has not run there, the result is the time of the last completed step.
+        If the VM has not run there, count up to the last completed migration step.
         """
         running = self.at(Step.RUNNING)
         return max((step.at_ms for step in self.steps), default=0) if running is None else running
@@ -178,8 +178,7 @@ class MigrationView(View):
             aborted = f"a user aborted the migration before the switch-over from host {self.from_host}"
             return self.model_copy(update={"reason": aborted} if self.outcome is Outcome.FAILED else {})
         handover_ms = self.at(Step.HANDED_OVER) or 0
-        # The VM may have been paused before the destination host noticed the migration. The time is therefore
-        # clamped to 0.
+        # Avoid a negative time if the VM was paused before the destination host noticed the migration.
         paused_at_ms = max(0, handover_ms - source.still)
         times = {Step.STOOD_STILL: paused_at_ms, Step.SOURCE_CLEARED: handover_ms + source.cleared}
         source_steps = (

@@ -1,4 +1,4 @@
-"""API views of the progress of an apply, a rollback or a destroy."""
+"""The API's progress reports for operations that apply, roll back or destroy a topology."""
 
 from __future__ import annotations
 

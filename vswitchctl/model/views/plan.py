@@ -1,4 +1,4 @@
-"""API views of a plan: the changes to the file and to the hosts, and their impact on traffic."""
+"""The API's data models for a plan, which previews a topology change and its effect on traffic."""
 
 from __future__ import annotations
 
@@ -322,9 +322,9 @@ class ImpactView(View):
         return self.model_copy(update={"bridges": bridges})
 
     def beside(self, *others: ImpactView) -> Self:
-        """Merge the flow counts and the affected ports of other hosts into this impact report.
+        """Return a copy of this impact report with other hosts' flow counts and affected ports added.
 
-        Connectivity changes are not merged, because each report already covers the whole topology.
+        Connectivity changes need no merging, because each host reports them for the whole topology.
         """
         views: tuple[ImpactView, ...] = (self, *others)
         return self.model_copy(
@@ -396,10 +396,10 @@ class PlanView(View):
 
     @property
     def empty(self) -> bool:
-        """Check whether an apply would leave the network unchanged. A new description is not a change.
+        """Check whether applying the plan would leave the network unchanged.
 
-        The plan is also empty for a new topology that needs no device or flow, because such a topology only
-        describes what already exists.
+        Edits to description texts do not count as changes. A new topology counts only if it needs changes to
+        devices or flows, because otherwise it just describes what already exists.
         """
         declared = self.declared.changes if self.declared is not None and self.generation else ()
         return not self.changes and not self.flows and all(change.cosmetic for change in declared)

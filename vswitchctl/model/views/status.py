@@ -1,4 +1,4 @@
-"""The status of a whole site: its problems, grouped by cause."""
+"""The API's status summary for all hosts and topologies, with problems grouped by root cause."""
 
 from __future__ import annotations
 

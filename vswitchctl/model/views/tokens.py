@@ -35,7 +35,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TenantName:
-    """A reference to a tenant. If `topology` is None, the name matches in every topology."""
+    """A tenant's name and topology. Without a topology, it refers to all tenants with that name."""
 
     name: str
     topology: str | None = None
@@ -78,9 +78,10 @@ Tokens = Mapping[str, StoredToken]
 class Caller:
     """An authenticated caller of the API.
 
-    `name` identifies the caller in the log. `token` is the ID of the caller's token, if any, and `expires` is
-    the expiry time in seconds since 1970. `host` is set if the caller is the daemon of another host. The
-    reply to such a caller covers only the local host.
+    - `name` identifies the caller in the log.
+    - `token` is the ID of the caller's API token, if any.
+    - `expires` is the Unix time at which the caller's access expires.
+    - `host` is set if the caller is another host's daemon. Replies to a daemon contain only local data.
     """
 
     name: str

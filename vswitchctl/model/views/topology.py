@@ -1,6 +1,7 @@
-"""API views that contain a whole topology.
+"""The API's requests and replies that contain a complete topology definition.
 
-These views have their own module, because the other views import twice as fast without the topology model.
+They have their own module because they need the `Topology` class, which would double the import time of the
+remaining API models.
 """
 
 from __future__ import annotations

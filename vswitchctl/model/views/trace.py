@@ -264,7 +264,10 @@ class SwitchCommand(View):
 
 
 MAX_SWITCH_COMMANDS = 256
-"""The maximum number of commands per request. ovs-vswitchd needs a few milliseconds per command."""
+"""The maximum number of ovs-vswitchd commands in one API request.
+
+Each command takes a few milliseconds.
+"""
 
 
 class SwitchCommands(RequestBody):

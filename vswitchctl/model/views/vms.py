@@ -108,7 +108,7 @@ class NicRequest(RequestBody):
 
 
 Belonging = Literal["tpm", "nvram", "disks", "devices", "secrets", "checkpoints"]
-"""The kinds of host-local VM resources that a migration does not transfer with the VM's definition."""
+"""The kinds of resources that a VM can lose in a migration, because they are local to a host."""
 
 
 class MigrationWay(RequestBody):
