@@ -1,4 +1,4 @@
-"""Prepare and validate the change sets of single nodes, ACLs and groups."""
+"""Prepare and validate a change to a single node, ACL or group of a stored topology."""
 
 from __future__ import annotations
 
@@ -28,10 +28,13 @@ from vswitchctl.topology.validate import finding_at, validate_policy
 def node_change(
     stored: Stored, name: str, document: NodeDocument | None, source: str = "", *, create: bool = False
 ) -> ChangeSet:
-    """Return the validated change set that stores a node, or that removes the node if `document` is None.
+    """Build and validate the change that stores a node, or removes the node if `document` is None.
 
-    The change set contains the chosen addresses. `source` is the 'file:line' of the node. Raises Outdated if
-    `create` is set and the node exists. Also raises InvalidTopology, UserError and NotFound.
+    The change includes the node's automatically assigned IP addresses. `source` is the 'file:line' at which
+    the node is declared.
+
+    Raises Outdated if `create` is true and the node already exists. Can also raise InvalidTopology, UserError
+    and NotFound.
     """
     topology = stored.declared
     if create and name in topology.nodes:
@@ -53,9 +56,9 @@ def node_change(
 
 
 def planned_document(stored: Stored, name: str, document: NodeDocument | None) -> TopologyDocument:
-    """Return the whole topology document with one node changed, as the input for a plan.
+    """Return the whole topology with one node changed, so that the change can be previewed.
 
-    Raises the same errors as `node_change`.
+    Raises InvalidTopology, UserError or NotFound if the node cannot be changed.
     """
     topology = node_change(stored, name, document).applied(stored.declared)
     return TopologyDocument(topology=topology, sources=dict(stored.sources), exact=True)
@@ -93,9 +96,10 @@ def _removal_change(stored: Stored, name: str) -> ChangeSet:
 
 
 def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
-    """Raise InvalidTopology with the errors that a change adds to the stored topology.
+    """Raise InvalidTopology if a change would introduce errors into the stored topology.
 
-    The change must be limited to ACLs and groups, or to one namespace or VM with its links.
+    Two kinds of change are supported: a change to ACLs and groups, and a change to one namespace or VM and
+    its links.
     """
     before = stored.declared
     after, sources = change.applied(before), change.applied_sources(stored.sources)
@@ -117,10 +121,10 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
 
 
 def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
-    """Return whether the changed node could make the topology exceed a limit on the number of flows.
+    """Check quickly whether a changed node could make the topology exceed its OpenFlow flow limits.
 
-    This check avoids counting the flows, which is slow in a large topology. An interface in a routed network
-    matters because its bridge may need a copy of all routes and port forwards.
+    If not, the caller can skip counting the flows, which is slow in a large topology. An interface in a
+    routed network can add many flows, because its bridge may need a copy of all routes and port forwards.
     """
     interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

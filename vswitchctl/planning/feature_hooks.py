@@ -1,4 +1,7 @@
-"""The interface through which a feature takes part in a plan. See `vswitchctl/feature.py`."""
+"""Define the hooks with which a feature adds its checks, warnings and changes to a plan.
+
+See `vswitchctl/feature.py` for how features are structured.
+"""
 
 from __future__ import annotations
 
@@ -19,17 +22,17 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 
 @dataclass(frozen=True, kw_only=True)
 class HostCheck:
-    """The input for a feature's checks: the local part of a topology and the state of this host.
+    """The data that a feature needs to check whether this host can implement a topology.
 
-    Call the `read_*` functions only if necessary. These functions read state that can change without an
-    event, so the planner cannot cache the result of a check that calls them.
+    `topology` is limited to this host. Call the `read_*` functions only if necessary. They read host state
+    that can change without notice, so calling them prevents the planner from caching the check's result.
     """
 
     topology: Topology
     facts: Facts
     ovs: ObservedOvs
     read_qdiscs: Callable[[], Mapping[str, str]]
-    """Return the kind of egress qdisc that each device was given."""
+    """Return the type of the egress qdisc that is configured on each network device."""
     read_speeds: Callable[[Collection[str]], Mapping[str, int]]
     """Return the link speeds of the given devices, in bit/s."""
     read_max_meters: Callable[[str], int | None]
@@ -46,7 +49,7 @@ class HostPlan(NamedTuple):
 
 
 class ResourcePlan(NamedTuple):
-    """The changes to resources that a feature manages itself, and the warnings about these resources."""
+    """The planned changes and warnings for the resources that one feature manages."""
 
     changes: Sequence[ChangeView] = ()
     warnings: Sequence[str] = ()
@@ -54,7 +57,10 @@ class ResourcePlan(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class PlanHooks(Hooks):
-    """The refusals, warnings and planned changes of one feature. No hook may change the host."""
+    """The callbacks with which a feature rejects a topology, or adds warnings and changes to a plan.
+
+    The callbacks must not modify the host.
+    """
 
     module: ClassVar[str] = "plan"
 
@@ -71,9 +77,10 @@ class PlanHooks(Hooks):
     """Yield warnings about the parts of the topology that will not work on this host."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
-    """Return the planned changes to the resources that the feature manages itself.
+    """Return the changes that applying the topology would make to the feature's own resources.
 
-    The plan omits the warning that an entity is pending if this hook returns a change for that entity.
+    If a returned change concerns an object that is still pending, the plan shows the change instead of the
+    'pending' warning.
     """
 
     plan_destroy: Callable[[HostPlan], Iterable[ChangeView]] = lambda _: ()

@@ -17,7 +17,10 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[str]:
-    """Yield warnings that the host's IP addresses will move, with advice on keeping the host reachable."""
+    """Warn that the host's IP addresses will move between a network device and a bridge port.
+
+    The warnings include advice on keeping the host reachable.
+    """
     for change in changes:
         if change.kind is not Kind.HOST_PORT:
             continue

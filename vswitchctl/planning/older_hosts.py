@@ -1,6 +1,6 @@
-"""Refuse a topology that uses a key which the vswitchctl release on one of the hosts does not support.
+"""Reject a topology if a host's vswitchctl release is too old for one of the topology's settings.
 
-Each key declares the minimum release that it requires. See `model/document/declaration.py`.
+Each setting declares the minimum release that it requires. See `model/document/declaration.py`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 def hosts_before(
     version: tuple[int, ...], names: Iterable[str], registered: Mapping[str, StoredHost]
 ) -> list[str]:
-    """Return the hosts that run an older release. A host that has never connected is left out."""
+    """Return the hosts whose release is older than `version`, ignoring hosts that never connected."""
     return [
         name
         for name in sorted(names)
@@ -32,9 +32,10 @@ def hosts_before(
 def refuse_new_keys(
     topology: Topology, home: str, read_hosts: ReadHosts, before: Topology | None = None
 ) -> None:
-    """Raise Conflict if the topology uses a key that a host's vswitchctl release does not support.
+    """Raise Conflict if a host's vswitchctl release is too old for a setting in the topology.
 
-    `home` is the host of a topology that declares no hosts. `before` is the topology that is stored now.
+    If the topology lists no hosts, it runs on the host `home`. `before` is the currently stored version of
+    the topology.
     """
     if releases := required_releases(topology):
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)

@@ -1,4 +1,4 @@
-"""Compute the changes, warnings and conflicts of an apply or a destroy without changing the host."""
+"""Preview what applying or destroying a topology would do, without changing the host."""
 
 from __future__ import annotations
 
@@ -87,7 +87,11 @@ class _LiveReadTracker:
 
 
 def _with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
-    """Add the stored topology's VM migrations, and its VMs that joined through libvirt, to `candidate`."""
+    """Copy the runtime information about VMs from the stored topology to the proposed topology.
+
+    The information consists of VM migrations and of the NICs that libvirt XML connects to the topology's
+    networks.
+    """
     return (
         candidate if known is None else apply_migrations(with_members(candidate, known.members), known.moves)
     )
@@ -134,7 +138,11 @@ class Planner:
         self._remote.plan(candidate, intent, flows=False)
 
     def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
-        """Raise Conflict if a node needs a device that is in use, or a NIC would lose its protection."""
+        """Raise Conflict if this host cannot accept a new or changed node.
+
+        For example, the node may need a device that is in use, or a VM's NIC may lose a protection that its
+        libvirt XML configures.
+        """
         intent = self._read()
         stored = find(intent, topology)
         change = build_node_change(stored.declared, name, document)
@@ -162,8 +170,7 @@ class Planner:
         stored = intent.get(document.topology.name)
         without_members = self._without_members(document, intent)
         candidate = _with_members_and_moves(without_members, stored)
-        # VMs that joined through libvirt get new IP addresses just after the apply if their old addresses no
-        # longer fit the network.
+        # Predict new IP addresses for undeclared VMs whose old addresses no longer fit their network.
         members = renumbered_members(stored, without_members.topology) if stored is not None else ()
         renumbered = candidate
         if stored is not None and members is not stored.members:
@@ -209,7 +216,10 @@ class Planner:
         )
 
     def _without_members(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """Return the proposed topology, ignoring migrations and the VMs that joined through libvirt."""
+        """Validate a proposed topology and allocate its addresses and IDs, without storing it.
+
+        The result does not include VM migrations, or VMs that the topology file does not declare.
+        """
         topology = document.topology
         self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
         refuse_in_cluster(topology, intent.get(topology.name), self._hosts)
@@ -218,8 +228,8 @@ class Planner:
         refuse_new_keys(topology, stored.home or self._loop.host, self._hosts, before)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
-        # Choosing addresses creates new objects. Reusing the equal objects of the stored topology saves a
-        # comparison in each later step.
+        # Assigning IP addresses copies objects.
+        # Reuse the stored topology's unchanged objects, which makes later comparisons faster.
         topology = topology if addressed is topology else reuse_unchanged_objects(addressed, stored.declared)
         home = stored.home or self._loop.host
         tags, zones, meters, vnis = self._numbers(
@@ -241,10 +251,10 @@ class Planner:
     def _desired(
         self, candidate: Stored, declared: Topology, intent: Intent, host: _HostSnapshot
     ) -> DesiredState:
-        """Return this host's desired state for a proposed topology, or raise Conflict if it is impossible.
+        """Compute the devices and flows that this host needs for a proposed topology.
 
-        `declared` is the part of the topology that the file places on this host, regardless of later
-        migrations.
+        `declared` contains the nodes that the topology file places on this host, ignoring VM migrations.
+        Raises Conflict if this host cannot implement the topology.
         """
         stored = intent.get(declared.name)
         refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
@@ -303,8 +313,7 @@ class Planner:
         except Exception:
             if not self._loop.snapshot().last_pass.desired.faults:
                 raise
-            # Ignore the compiler error. The reconcile loop already reports it, and destroying the topology
-            # may fix it.
+            # Ignore the compiler error: it is already reported, and destroying the topology may fix it.
             return DesiredState()
 
     def plan_destroy(self, name: str) -> PlanView:
@@ -330,9 +339,9 @@ class Planner:
     def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:
         """Raise Conflict if this host cannot implement the proposed topology.
 
-        The checks do not depend on ACLs or groups. A successful result is therefore cached until the rest of
-        the topology, another topology or the host changes. The result is not cached if a check reads
-        additional host state, because most of that state can change without an event.
+        A successful result is cached until a topology or the host changes. Edits to the proposed ACLs and
+        groups keep the cache valid, because no check reads them. Nothing is cached if a check reads state
+        that can change without notice, such as qdiscs.
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = (

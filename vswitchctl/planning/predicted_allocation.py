@@ -30,16 +30,16 @@ class AllocatedNumbers(NamedTuple):
 
 
 class CandidateNumbers:
-    """Predicts the tags, zones, meter numbers and VNIs that storing a topology will allocate."""
+    """Predicts the VLAN tags, conntrack zones, meter numbers and VNIs that a topology will get."""
 
     def __init__(self) -> None:
         self._allocated = Latest(_allocated)
 
     def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> AllocatedNumbers:
-        """Return the numbers that a proposed topology would get when it replaces `stored`.
+        """Return the VLAN tags, conntrack zones, meter numbers and VNIs for a proposed topology.
 
-        `layout` is the proposed topology without its ACLs and groups (see `LayoutSplitter`). Raises Conflict
-        if no free number is left.
+        `layout` is the proposed topology without its ACLs and groups. `stored` is the version that it
+        replaces. Raises Conflict if one of the number ranges is exhausted.
         """
         others = (entry for name, entry in intent.items() if name != layout.name)
         return self._allocated(

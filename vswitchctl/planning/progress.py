@@ -1,12 +1,11 @@
 """Track the progress of apply, rollback and destroy operations on this host.
 
-An operation has no thread of its own. Its state is derived from the passes of the reconcile loop. An
-operation ends with the first later pass that sees the stored change and either verifies the topology or
-fails. The operation keeps running while a resource is pending, such as a port without an OpenFlow port number
-or a missing uplink.
+Operations have no threads, because the reconcile loop does the work. An operation ends when a reconcile pass
+has read the change and has either verified the topology or failed. An operation keeps running while the host
+waits for a resource, such as an OpenFlow port number or a missing uplink.
 
-A pass is evaluated only after the loop has called `Operations.passed`. The earlier watchers have recorded
-their events by then, so the journal shows an operation's changes before its end.
+The loop reports each pass to `Operations.passed` after the pass's changes have been logged. Only then can an
+operation end, so the event journal lists the changes first.
 """
 
 from __future__ import annotations
@@ -38,10 +37,11 @@ FINISHED = OperationState.DONE, OperationState.FAILED
 
 @dataclass(frozen=True, slots=True)
 class _Operation:
-    """An operation, with the numbers of the reconcile passes between which its change was stored.
+    """An apply, rollback or destroy operation whose progress is being tracked.
 
-    Passes up to number `since` did not see the change. Passes after number `stored` did see the change. The
-    passes in between may have seen the change.
+    Reconcile passes are numbered, and two numbers show which passes have read the operation's change:
+    - `since` is the last pass that started before the database write began.
+    - `stored` is the last pass that started before tracking began. Every later pass reads the change.
     """
 
     view: OperationView
@@ -70,7 +70,8 @@ class Operations(Watcher):
     def moment(self) -> int:
         """Return the number of the latest reconcile pass that has started.
 
-        Call this method before storing a change, and give the result to `begin` as `since`.
+        Call this method before storing a topology change. `begin` needs the number to ignore passes that are
+        older than the change.
         """
         return self._loop.begun()
 
@@ -83,9 +84,10 @@ class Operations(Watcher):
         *,
         here: bool = True,
     ) -> OperationView:
-        """Start tracking a change that was stored after reconcile pass `since` began, and wake the loop.
+        """Start tracking the progress of a stored topology change, and wake the reconcile loop.
 
-        `here` is false if the topology does not use this host. The operation is then done immediately.
+        `since` is the number of the last reconcile pass that started before the change was stored. `here` is
+        false if the topology does not use this host, in which case the operation finishes immediately.
         """
         view = OperationView(
             id=uuid.uuid4().hex[:12],
@@ -102,13 +104,12 @@ class Operations(Watcher):
                 self._running.add(view.id)
             while len(self._operations) > MAX_OPERATIONS:
                 self._settle(self._operations.popitem(last=False)[0])
-            # Record the operation's start event while holding the lock, so that its end event cannot come
-            # first.
+            # Hold the lock while recording the start event, so that the end event cannot be recorded first.
             self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
-        # An apply need not wake the loop if a new pass has already started. Either that pass sees the change,
-        # or the change triggers another pass.
+        # There is no need to wake the reconcile loop for an apply if a new pass has already started.
+        # If the running pass misses the topology change, the change itself triggers another pass.
         if kind == "destroy" or self._loop.begun() <= since:
             self._loop.mark()
         return view
@@ -121,7 +122,10 @@ class Operations(Watcher):
     # The reconcile loop calls `step` and `passed` in its own thread.
 
     def step(self, step: PassStep) -> None:
-        """Record a step of the current reconcile pass for each operation that started before the pass."""
+        """Log the current step of a reconcile pass as a progress event of each running operation.
+
+        Operations that started after the pass began get no event.
+        """
         if not self._running:
             return
         begun = self._loop.begun()
@@ -176,7 +180,7 @@ class Operations(Watcher):
             self._record_event(EventKind.OPERATION_FAILED, view, f"{subject} failed: {reason}", **fields)
 
     def _settle(self, operation_id: str) -> None:
-        """Run the callbacks of an operation that has ended or was evicted. The caller must hold the lock."""
+        """Mark an operation as no longer running and run its callbacks. The caller must hold the lock."""
         self._running.discard(operation_id)
         for awaited, call in self._end_callbacks.values():
             if awaited == operation_id:
@@ -184,10 +188,10 @@ class Operations(Watcher):
 
     @contextmanager
     def at_end(self, operation_id: str, call: Callable[[], None]) -> Iterator[None]:
-        """Run the callback `call` if the operation ends or is evicted while this context is active.
+        """Register a callback for the end of an operation, for the duration of a `with` block.
 
-        If the operation is no longer running, the callback runs immediately. The callback can run in any
-        thread and must not block. Unlike `wait`, this method does not react to intermediate progress.
+        An operation that is dropped from the history counts as ended. If the operation has already ended, the
+        callback runs immediately. The callback can run in any thread and must not block.
         """
         key = object()
         with self._lock:
@@ -196,8 +200,7 @@ class Operations(Watcher):
             else:
                 call()
         try:
-            # Update the operation now, because the reconcile pass that completed it may have ended before
-            # `begin` was called.
+            # Refresh the operation's state, because its work may have finished before tracking began.
             with suppress(NotFound):
                 self.get(operation_id)
             yield
@@ -216,9 +219,10 @@ class Operations(Watcher):
         self._journal.record(NewEvent(kind, message, view.topology, "", {**common_fields, **fields}))
 
     def wait(self, operation_id: str, seen: OperationView | None, timeout: float) -> OperationView:
-        """Wait at most `timeout` seconds until an operation's state differs from `seen`, and return it.
+        """Wait at most `timeout` seconds for an operation to progress, and return its current state.
 
-        A change of only the elapsed time does not end the wait. Raises NotFound.
+        `seen` is the state that the caller last received. Elapsed time alone does not count as progress.
+        Raises NotFound if the ID is unknown.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -232,9 +236,9 @@ class Operations(Watcher):
             self._loop.wait(state, remaining)
 
     def _counted(self, timeout: float) -> Snapshot:
-        """Return a snapshot of the reconcile loop after the loop has called `passed` for its last pass.
+        """Return a snapshot of the reconcile loop, once this tracker has been notified of the last pass.
 
-        The method waits at most `timeout` seconds for that call.
+        The method waits at most `timeout` seconds for the notification.
         """
         snapshot = self._loop.snapshot()
         with self._lock:

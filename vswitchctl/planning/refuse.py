@@ -1,4 +1,4 @@
-"""Detect the conflicts that prevent an apply, and collect warnings, before the host is changed."""
+"""Check a topology for conflicts and warnings before it is applied to the host."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def refuse_invalid(topology: Topology, known: Stored | None) -> None:
 
 
 def refuse_in_cluster(topology: Topology, stored: Stored | None, read_hosts: ReadHosts) -> None:
-    """Raise Conflict if a feature reports that the hosts cannot change to the new topology."""
+    """Run each feature's cluster-wide check, which raises Conflict to reject the new topology."""
     if stored is None or not shares_layout(topology, stored.topology):
         for hooks in load_hooks(PlanHooks).values():
             hooks.refuse_in_cluster(topology, stored, read_hosts)
@@ -82,8 +82,7 @@ def refuse_conflicts(
                 conflicts[user].append(name)
         elif kind in ("dev", "netns") and is_here(place, host, candidate.home):
             node = topology.nodes.get(entity.removeprefix("nodes/"))
-            # Skip this check for a bridge on a remote switch, because that bridge is not a device of this
-            # host.
+            # Skip bridges on remote switches, because they cannot conflict with this host's devices.
             if not isinstance(node, Bridge) or node.switch in (None, place):
                 problems += _ownership_problems(topology, kind, name, entity, netlink, ovs)
     problems += [f"topology '{owner}' already uses {join_first(names)}" for owner, names in conflicts.items()]
@@ -100,7 +99,7 @@ def refuse_conflicts(
 def _ownership_problems(
     topology: Topology, kind: str, name: str, entity: str, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[str]:
-    """Yield the reasons why an entity cannot use the named device or namespace on this host."""
+    """Yield the reasons why the topology cannot use the named device or namespace on this host."""
     node = topology.nodes.get(entity.removeprefix("nodes/"))
     if isinstance(node, LinuxBridge) and node.external:
         if name in netlink.devices and name not in netlink.foreign_bridges:
@@ -193,14 +192,13 @@ def refuse_duplicate_nics(topology: Topology, intent: Intent, vms: VmFacts) -> N
 
 
 def join_first(texts: Sequence[str], separator: str = ", ") -> str:
-    """Join the first few texts and count the remaining texts, so that an error fits on one line."""
+    """Join the first few texts and append 'and N more', so that an error message fits on one line."""
     more = f"{separator}and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
     return separator.join(texts[:MAX_LISTED]) + more
 
 
 def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) -> bool:
-    # The local port of a bridge that vswitchctl created has no ownership alias, but still belongs to
-    # vswitchctl.
+    # Treat the local port of a vswitchctl bridge as managed, although no interface alias labels it so.
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 

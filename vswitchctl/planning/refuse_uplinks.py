@@ -28,10 +28,10 @@ def refuse_used_uplinks(
     uses: ReadDeviceUses,
     moved: Collection[str] = (),
 ) -> None:
-    """Raise Conflict if a device that this host needs would become a port of the kernel datapath.
+    """Raise Conflict if attaching an uplink would take over a device that the host itself uses.
 
-    `uplinks` contains the uplinks on this host. `moved` contains the devices whose host addresses have
-    already moved to a bridge port. The reconcile loop makes the same decision in
+    The check applies to this host's uplinks on the kernel datapath. `moved` lists the devices whose IP
+    addresses have already moved to a bridge port. The reconcile loop repeats the check in
     `compiler/wiring_uplinks.py`.
     """
     devices = unattached_devices((uplink.device for uplink in uplinks), ovs)

@@ -28,9 +28,9 @@ RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
 OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
-"""Other hosts wait this long for the host that applied a change to roll the change back.
+"""If the host that applied a change misses the rollback deadline by this long, other hosts step in.
 
-The other hosts then perform the rollback, because the change may have disconnected that host.
+The fallback is needed because the unconfirmed change may have disconnected the host that applied it.
 """
 
 
@@ -91,8 +91,8 @@ class UnconfirmedChanges(Worker, Watcher):
         try:
             self._roll_back(one)
         except (NotFound, Outdated, Forbidden) as error:
-            # Either the change is no longer pending, or another host must roll it back. Only members of the
-            # database cluster may write topologies.
+            # Skip the rollback if the change is no longer pending or this host lacks write access.
+            # Only the hosts of the database cluster may write topologies.
             self._handled |= {one}
             LOG.info(
                 (

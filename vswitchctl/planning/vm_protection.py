@@ -1,4 +1,7 @@
-"""Detect VMs that would lose a network or a protection set in their libvirt XML, or that were renamed."""
+"""Check whether a topology change would disconnect VMs or disable protections in their libvirt XML.
+
+The module also warns about VMs that were renamed.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +15,12 @@ from vswitchctl.model.topology import Topology, Vm
 
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
-    """Raise Conflict if a NIC would lose a libvirt protection that the topology does not replace.
+    """Raise Conflict if connecting a VM's NIC would disable a protection set in its libvirt XML.
 
-    `here` is the part of the new topology on this host, and `known` is the stored topology. An interface that
-    the stored topology already connects causes only a warning, so that it does not block unrelated changes.
+    There is no conflict if the topology provides an equivalent protection. NICs that are already connected
+    cause only a warning, so that they do not block unrelated changes.
+
+    `here` is the new topology, limited to this host. `known` is the stored topology.
     """
     unprotected_nics = list(find_unprotected_interfaces(here, vms))
     linked = (
@@ -32,7 +37,7 @@ def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts)
 
 
 def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
-    """Yield warnings about interfaces that have lost a libvirt protection, and about renamed VMs."""
+    """Warn about renamed VMs, and about NICs whose protections in libvirt XML are not enforced."""
     for end, lost in find_unprotected_interfaces(here, vms):
         yield f"interfaces/{end}: {lost.what}; {lost.remedy}"
     for name, node in here.nodes.items() if vms.names else ():
@@ -45,12 +50,12 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
 def disconnected_vm_warnings(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """Yield a warning for each VM that joined a network through libvirt and would be disconnected.
+    """Warn about each undeclared VM that would lose a network which its libvirt XML specifies.
 
-    `after` is None if the topology is destroyed. `refused` contains the reason for each VM that the new
-    topology refuses.
+    `after` is the new topology, or None if the topology is being destroyed. If the new topology rejects a VM,
+    `refused` contains the reason.
     """
-    # `document` is None if no VM has joined the topology through libvirt.
+    # `stored.document` is None if libvirt has not added any VMs to the topology's networks.
     if stored is None or stored.document is None:
         return
     nodes = () if after is None else after.nodes.values()
@@ -70,10 +75,10 @@ def disconnected_vm_warnings(
 
 
 def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str]:
-    """Yield a warning for each VM whose libvirt <outbound> limit is missing after its TAP is released.
+    """Warn about each VM that will have no outbound bandwidth limit after leaving Open vSwitch.
 
-    `released` contains the TAP devices that leave the switch. libvirt sets the limit only when the VM starts,
-    and Open vSwitch has since removed the limit from the device.
+    `released` lists the TAP devices that leave the switch. Open vSwitch has removed libvirt's <outbound>
+    limit from these devices, and libvirt sets the limit only when a VM starts.
     """
     limited = {vif.device: (key, vif.outbound) for key, vif in vms.vifs.items() if vif.outbound}
     for device in sorted(limited.keys() & set(released)):

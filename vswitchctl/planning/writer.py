@@ -51,12 +51,13 @@ class TopologyWriter:
         expected_generation: int | None = None,
         confirm: int | None = None,
     ) -> OperationView:
-        """Store a topology document, and return without waiting for the hosts to configure it.
+        """Store a topology, and return without waiting for the hosts to configure it.
 
-        `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
-        `expected_generation` is the generation on which the caller's plan was based, or 0 for a new topology.
+        If `confirm` is given, the user must confirm the change within that many seconds, or it is rolled
+        back. `expected_generation` is the topology version that the caller expects to replace, or 0 for a new
+        topology.
 
-        Raises Outdated if a different generation is stored. Raises Conflict if a device belongs to another
+        Raises Outdated if a different version is stored. Raises Conflict if a device belongs to another
         topology or to other software.
         """
         self._planner.check(document)
@@ -77,7 +78,10 @@ class TopologyWriter:
     def _write(
         self, kind: Literal["apply", "rollback"], document: TopologyDocument, **how: Any
     ) -> OperationView:
-        """Store a document and start tracking the operation. `how` has options for `IntentDatabase.write`."""
+        """Store a topology, and return an operation that tracks its rollout to the hosts.
+
+        Extra keyword arguments are passed to `IntentDatabase.write`.
+        """
         since = self._operations.moment()
         stored = self._store.write(document.topology, document.sources, exact=document.exact, **how)
         return self._operations.begin(kind, stored, since)
@@ -108,9 +112,9 @@ class TopologyWriter:
     def rollback(
         self, topology: str, generation: int, *, expected_generation: int | None = None
     ) -> OperationView:
-        """Apply the document of an earlier generation as a new generation.
+        """Restore an earlier version (generation) of a topology by storing it as the newest version.
 
-        Raises NotFound if the history lacks that generation. Also raises the errors of `apply`.
+        Raises NotFound if the history lacks the requested version. Can also raise the same errors as `apply`.
         """
         document = self._inventory.past(topology, generation)
         self._planner.check(document)
@@ -170,7 +174,8 @@ class TopologyWriter:
     ) -> OperationView:
         """Delete a topology, and return without waiting for the hosts to remove its resources.
 
-        `unconfirmed` marks the automatic rollback of an unconfirmed change. Raises NotFound and Outdated.
+        `unconfirmed` is true if a new topology is deleted because the user did not confirm it in time. Raises
+        NotFound and Outdated.
         """
         stored = find(self._store.read(), name)
         since = self._operations.moment()

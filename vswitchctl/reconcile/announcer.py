@@ -52,9 +52,9 @@ class Announcement(Generic[Subject]):
     subjects: Sequence[Subject]
     intervals: tuple[float, ...]
     is_wanted: Callable[[], bool]
-    """The announcer cancels the remaining rounds as soon as this function returns False."""
+    """The announcement is no longer repeated once this function returns False."""
     refresh_interval: float | None = None
-    """If this interval is set, the announcement keeps repeating after `intervals` is exhausted."""
+    """If set, the announcement repeats indefinitely at this interval after its initial repetitions."""
 
 
 class AnnouncementSource(ABC, Generic[Subject]):
@@ -79,8 +79,8 @@ class AnnouncementSource(ABC, Generic[Subject]):
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[Subject]:
         """Return a function that builds the announcement frames for one address or gateway.
 
-        Each batch uses a new function, so that a repeated announcement uses the current location of a VM or
-        port.
+        The announcer calls this method before each batch, so that the frames reflect the current location of
+        each VM or port.
         """
 
 
@@ -103,9 +103,10 @@ class _Schedule(Generic[Subject]):
 
 
 class Announcer(Worker, Watcher, Generic[Subject]):
-    """Sends the announcements of one source.
+    """Sends and repeats the address announcements, such as gratuitous ARP, of one feature.
 
-    Each source has its own thread, so that a search through a large topology cannot delay a gateway failover.
+    Each announcer has its own thread, so that a feature which scans a large topology cannot delay the
+    announcements of a gateway failover.
     """
 
     def __init__(

@@ -1,6 +1,6 @@
 """Retry failed changes with exponential back-off.
 
-Each entity of a topology, such as a node or link, has its own back-off and does not delay other entities.
+Each node or link has its own retry delay, so one failure does not delay the rest of the topology.
 """
 
 from __future__ import annotations
@@ -13,17 +13,15 @@ from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import Owner
 
 MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.5, 30.0
-"""The delay between retries starts at MIN_RETRY_INTERVAL seconds, and doubles up to MAX_RETRY_INTERVAL
-seconds.
-"""
+"""The retry delay, in seconds, starts at the minimum and doubles until it reaches the maximum."""
 
 MAX_DOUBLINGS = 32
-"""The exponent is limited, because a float overflows after 1,023 doublings."""
+"""The retry delay doubles at most this many times, because 1,024 doublings would overflow a float."""
 
 
 @dataclass(slots=True)
 class BackOff:
-    """Tracks when to retry each failed entity. All times are seconds on the monotonic clock."""
+    """Tracks when to retry each node or link that failed. Times are seconds on the monotonic clock."""
 
     _tries: dict[Owner, int] = field(default_factory=dict)
     _due: dict[Owner, float] = field(default_factory=dict)
@@ -40,7 +38,7 @@ class BackOff:
         self._due.pop(owner, None)
 
     def forget(self, topology: str) -> None:
-        """Reset the back-off of every entity in a topology, for example after the topology was edited."""
+        """Reset all retry delays of a topology, for example after the topology was edited."""
         for owner in [owner for owner in self._tries if owner.topology == topology]:
             self.succeeded(owner)
 
@@ -48,18 +46,19 @@ class BackOff:
         return self._due.get(owner, now) > now
 
     def allowed(self, changes: Sequence[Change]) -> list[Change]:
-        """Return the changes that may be attempted now, because their entities are not in back-off."""
+        """Return the changes that may be attempted now, omitting those whose retry delay has not expired."""
         now = time.monotonic()
         return [change for change in changes if not self.waiting(change.owner, now)]
 
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
-        """Update the back-off of each entity from the results of a reconcile pass.
+        """Update the retry delays of nodes and links from the results of a reconcile pass.
 
-        `overtaken` holds the failed entities that now need a different change. Their back-off is reset.
+        A failure increases the delay, and a success resets it. The delay is also reset for the nodes and
+        links in `overtaken`, whose failed change has become obsolete.
         """
         now = time.monotonic()
-        # An entity can stop failing without a retry, for example if its topology no longer compiles. Its
-        # overdue retry would otherwise start one pass after another.
+        # A failure can disappear without a retry, for example if the topology no longer compiles.
+        # Cancel obsolete overdue retries, which would otherwise trigger reconcile passes endlessly.
         overdue = {owner for owner, due in self._due.items() if due <= now}
         for owner in ((tried | overdue) - failures) | overtaken:
             self.succeeded(owner)

@@ -21,10 +21,10 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
-"""The daemon waits at most this many seconds for the host to configure a shared NIC.
+"""After a boot, the daemon waits at most this many seconds for the host to configure a shared NIC.
 
-The daemon then adds the NIC to its bridge. An address that arrives later is still moved to the host's port on
-the bridge.
+A shared NIC serves both the host and a bridge. After the timeout, the daemon adds the NIC to the bridge
+anyway. If the NIC gets an IP address later, the daemon moves the address to the host's port on the bridge.
 """
 
 SETTLE_INTERVAL: Final = 2.0
@@ -32,7 +32,7 @@ SETTLE_INTERVAL: Final = 2.0
 
 
 def configuration_of(use: DeviceUse) -> set[str]:
-    """Return the kinds of configuration that make the host depend on a NIC."""
+    """List the signs that the host uses a NIC, such as 'an IPv4 address' or 'the default route'."""
     has_ipv4 = any(":" not in address for address in use.addresses)
     kinds = {
         "an IPv4 address": has_ipv4,
@@ -47,9 +47,10 @@ def configuration_of(use: DeviceUse) -> set[str]:
 
 
 class BootGuard(Watcher):
-    """Records how the host has configured its NICs.
+    """Keeps the daemon from taking over the host's NICs too early after a reboot.
 
-    After a reboot, a recorded NIC is reported as in use until the host has restored its configuration.
+    The class saves which NICs the host has configured. After a reboot, those NICs count as in use while the
+    host is still restoring their configuration.
     """
 
     def __init__(
@@ -62,14 +63,17 @@ class BootGuard(Watcher):
         self._read_uses = read_uses
         self._clock = clock
         shared, released = records.shared.read(), records.take_released()
-        # Do not wait for a shared NIC that was not returned to the host. The host may configure its own port
-        # on the bridge instead of the NIC, so creating that port must not be delayed.
+        # Wait for a NIC that the host shares with a bridge only if the NIC was detached from the bridge.
+        # The host may configure its bridge port instead of the NIC, so that port must be created promptly.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
         self._deadlines = dict.fromkeys(released, clock() + SHARED_NIC_TIMEOUT)
         self._recorded_state: object = None
 
     def uses(self, names: Collection[str]) -> Mapping[str, DeviceUse]:
-        """Return how the host uses these NICs, or is about to use them. Raises ApplyError."""
+        """Return how the host uses each named NIC, including the configuration expected after a reboot.
+
+        Raises ApplyError.
+        """
         uses = dict(self._read_uses(names))
         for nic in self._awaited.intersection(names):
             use, now = uses.get(nic, DeviceUse()), self._clock()
@@ -77,8 +81,8 @@ class BootGuard(Watcher):
             present, deadline = configuration_of(use), self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
-            # A NIC that is not shared with the host has no deadline. The wait ends when the NIC has any
-            # configuration, which itself prevents the daemon from adding the NIC to a bridge.
+            # If the topology does not share a NIC with the host, wait for its configuration indefinitely.
+            # Once the host has configured an unshared NIC, the daemon refuses to add it to a bridge anyway.
             if not expected or (present if deadline is None else now >= deadline):
                 self._awaited.discard(nic)
             else:
@@ -89,8 +93,7 @@ class BootGuard(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Update the saved NIC configurations if a reconcile pass found changed uplinks or devices."""
         desired = after.desired
-        # Keep the saved NIC configurations if a topology fails to compile. The desired state then lacks the
-        # topology's uplinks, although the host still uses them.
+        # Keep the saved NIC records if a topology fails to compile, because its uplinks are then unknown.
         if after.stale or desired.faults or after.netlink is None or after.ovs is None:
             return
         left_to_host, devices = unattached_devices(desired.uplinks, after.ovs), after.netlink.addressed
@@ -100,7 +103,7 @@ class BootGuard(Watcher):
         observed = {name: devices.get(name) for name in (*host_devices, *host_devices.values())}
         state = left_to_host, desired.netlink.host_ports, observed
         if state != self._recorded_state:
-            # The next reconcile pass reports the error and retries the update.
+            # If saving the NIC records fails, the next reconcile pass reports the error and tries again.
             with suppress(VswitchctlError):
                 self._record_shared(desired, devices)
                 self._record_used(host_devices)
@@ -114,9 +117,10 @@ class BootGuard(Watcher):
         records.write(texts)
 
     def _record_used(self, host_devices: Mapping[str, str]) -> None:
-        """Save which kinds of configuration the host has on each NIC.
+        """Save how the host uses each NIC, for example for an IPv4 address or the default route.
 
-        `host_devices` maps each NIC to the device that currently holds the NIC's configuration.
+        `host_devices` maps each NIC to the device to inspect: the NIC itself, or the bridge port to which its
+        addresses have moved.
         """
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}

@@ -1,7 +1,7 @@
-"""Confines a compiler error to the topology that causes it.
+"""Prevent a compiler error in one topology from affecting the other topologies.
 
-The other topologies are compiled without the faulty topology. `faulty_topologies.py` keeps the faulty
-topology unchanged on the host.
+The faulty topology is left out of the compilation. Its resources stay unchanged on the host (see
+`faulty_topologies.py`).
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with
 LOG = logging.getLogger(__name__)
 
 RETRY_FACTOR: Final = 10
-"""This factor sets the delay before a failed, unchanged topology is compiled again.
+"""After a failed compilation, the daemon waits this many times the attempt's duration to retry.
 
-The delay is the duration of the failed attempt multiplied by this factor. A large faulty topology therefore
-takes little time from the other topologies.
+The delay keeps a large faulty topology from slowing down the healthy topologies. An edited topology is
+retried immediately.
 """
 
 
@@ -48,9 +48,9 @@ class _Fault(NamedTuple):
 
 
 class ContainedCompiler:
-    """A compiler that reports errors in `DesiredState.faults` instead of raising them.
+    """A topology compiler that reports errors in `DesiredState.faults` instead of raising them.
 
-    The caller holds the loop's lock.
+    The caller must hold the reconcile loop's lock.
     """
 
     def __init__(self, compiler: Compiler, on_topology: Callable[[str], None]) -> None:
@@ -75,7 +75,8 @@ class ContainedCompiler:
     ) -> DesiredState:
         """Compile the desired state of the host, leaving topologies with errors unchanged.
 
-        `keep` names a topology that stays in the compiler's cache even if it is not in `intent`.
+        `keep` names a recently planned topology, which stays in the compiler's cache even if it is not stored
+        yet.
         """
         faults = {
             name: fault
@@ -84,8 +85,7 @@ class ContainedCompiler:
         }
         with_underlay, may_retry = True, True
         while True:
-            # The compiler discards the cache of a topology that is left out, because an error may have
-            # damaged that cache.
+            # Omitting a faulty topology also clears its compiler cache, which the error may have damaged.
             healthy = {name: stored for name, stored in intent.items() if name not in faults}
             ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
             try:
@@ -96,14 +96,13 @@ class ContainedCompiler:
             except Exception as error:
                 name, began = self._current
                 culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
-                if culprit is None and may_retry:  # The error did not recur during the search for its cause.
+                if culprit is None and may_retry:  # Retry once if the compiler error could not be reproduced.
                     LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
                     may_retry = False
                     continue
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                # Even the faulty topology's existing tunnels fail to compile, so leave the underlay
-                # unchanged.
+                # Leave the underlay unchanged if a faulty topology's existing tunnels fail to compile.
                 if culprit in faults:
                     with_underlay = False
                     continue
@@ -127,9 +126,10 @@ class ContainedCompiler:
         self._on_topology(topology)
 
     def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
-        """Return the sort key with which `find_culprit` tries older tunnels first.
+        """Return a sort key that distinguishes established tunnels from new tunnels.
 
-        The key says whether the tunnels are unchanged since the last pass, and whether the topology has
+        The search for the cause of a compiler error tries established tunnels first. Tunnels count as
+        established if they are unchanged since the last reconcile pass, or if their topology already has
         tunnel ports on the host.
         """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
@@ -159,7 +159,7 @@ class ContainedCompiler:
         return {tunnels.owner: reason for tunnels in changed if tunnels.owner.topology not in reasons}
 
     def _cookies_of(self, topology: str) -> Mapping[int, Owner]:
-        """Return a topology's flow cookies from the last reconcile pass, each with its owning entity."""
+        """Map a topology's flow cookies from the last reconcile pass to their nodes, links or ACLs."""
         if topology not in self._cookies:
             owners = self._last.cookies.items()
             self._cookies[topology] = {

@@ -25,11 +25,13 @@ from vswitchctl.reconcile.diff import Delta, diff
 
 @dataclass(frozen=True, slots=True)
 class WiringPlan:
-    """The device changes of a reconcile pass, in execution order: additions and updates, then removals.
+    """The device changes of a reconcile pass, grouped in the order in which they are applied.
 
-    Port and device names are unique in Open vSwitch, so a port that moves to another bridge is removed from
-    its old bridge early, in `ovs_up`. The internal device of an underlay bridge exists only while that bridge
-    exists, so underlays are added after the bridges and removed before the bridges.
+    Additions and updates (`*_up`) come before removals (`*_down`). As an exception, a port that moves to
+    another bridge is removed first, because Open vSwitch requires unique port and device names.
+
+    Underlay addresses need their bridge's internal device. They are therefore added after the bridge and
+    removed before the bridge.
     """
 
     netlink_up: list[Change] = field(default_factory=list)
@@ -56,10 +58,10 @@ def plan_wiring(
 
 
 class WiringPlanner:
-    """Plans device changes incrementally.
+    """Computes the changes to bridges, ports and kernel devices, and caches the comparisons.
 
-    For each kind of device, the planner reuses its previous result if the desired and the observed state are
-    the same objects as in the previous call.
+    A type of device is compared again only if its desired or observed state was replaced since the previous
+    call.
     """
 
     def __init__(self) -> None:
@@ -82,8 +84,8 @@ class WiringPlanner:
             *changes[Kind.BRIDGE](desired_ovs.bridges, ovs.owned.bridges),
             *changes[Kind.PORT](desired_ovs.ports, ovs.owned.ports),
         ]
-        # Removals run in reverse order. Listing host ports last ensures that the host's addresses are moved
-        # off a veth pair before the pair is deleted.
+        # The host's IP addresses must be moved off a veth pair before the pair is deleted.
+        # Removals run in reverse order, so list the ports that hold the host's IP addresses last.
         links += changes[Kind.HOST_PORT](desired_netlink.host_ports, observed.host_ports)
         return _order_changes(
             links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays)
@@ -115,9 +117,9 @@ def _order_changes(
 
 
 def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
-    """Return the port removals that must run before their bridges change the datapath type.
+    """Return the port removals that must run before a bridge changes its datapath type.
 
-    Otherwise, the bridge would move the devices of these ports to the new datapath.
+    Otherwise, the bridge would move the obsolete ports' devices to the new datapath.
     """
     moving = {
         change.key
@@ -153,11 +155,10 @@ def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
 
 
 def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
-    """Check whether adding an uplink port would disconnect the host.
+    """Check whether adding an uplink NIC to a bridge would cut off the host's own traffic.
 
-    A host that shares an uplink needs a replacement device (its host port) before the uplink joins a bridge.
-    The host port cannot be created if another program's device has the same name. `read` returns the existing
-    devices.
+    The host needs a replacement device for its IP addresses before the NIC joins the bridge. The replacement
+    can be missing, for example if another program already uses its name. `read` returns the existing devices.
     """
     return any(
         change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
@@ -166,9 +167,10 @@ def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], O
 
 
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
-    """Return removals for the shared uplinks whose host port has disappeared in a reboot.
+    """Return changes that detach the NICs which the host can no longer use after a reboot.
 
-    The host port is the device that the host uses while its NIC is attached to a bridge.
+    While the host's NIC is attached to a bridge, the host connects to the bridge through a veth pair. A
+    reboot deletes the veth pair, but leaves the NIC attached.
     """
     ports = ovs.owned.ports
     return [
@@ -227,7 +229,10 @@ def _differences(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, 
 
 
 def _owner(key: Hashable, observed: Any) -> Owner:
-    """Return the owner of an observed device. For a broken veth pair, parse the owner from `key`."""
+    """Return the topology object, such as a link, for which an existing device was created.
+
+    For a broken veth pair, the object is parsed from `key`.
+    """
     owner = getattr(observed, "owner", None)
     if isinstance(owner, Owner):
         return owner

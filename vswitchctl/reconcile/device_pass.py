@@ -30,9 +30,9 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 OFPORT_TIMEOUT = scaled(10.0)
-"""A reconcile pass waits this many seconds for Open vSwitch to assign numbers to new ports.
+"""A reconcile pass waits at most this many seconds for new ports to get OpenFlow port numbers.
 
-A number that is assigned later triggers another pass.
+If Open vSwitch assigns a port number later, another pass runs.
 """
 
 REMOVAL_TIMEOUT = scaled(60.0)
@@ -68,10 +68,10 @@ def beside(work: Callable[[], object] | None) -> Iterator[None]:
 
 
 def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner]:
-    """Return the entities whose remaining changes all differ from the changes that were attempted.
+    """Return the nodes and links whose attempted changes were superseded by different changes.
 
-    This happens, for example, if a TAP device disappears while it is being attached. The failed change is
-    then obsolete, so the entity's remaining changes need not wait for a back-off delay.
+    For example, a TAP device can disappear while it is being attached. The failed attachment is then
+    obsolete, so the new changes need not wait for a retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
@@ -97,10 +97,10 @@ class DevicePass:
     ) -> None:
         """Read the state of the host, and plan the device changes.
 
-        `flows` belongs to the same reconcile pass, and installs the flows for new ports early.
+        `flows` is used to install OpenFlow flows while the new ports are still being created.
         """
         self.overtaken = set[Owner]()
-        """These entities failed but now need a different change, which the next pass applies."""
+        """These nodes and links need another reconcile pass, because a failed change was superseded."""
         self._state = state
         self._flows = flows
         self._backoff = backoff
@@ -113,8 +113,7 @@ class DevicePass:
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
-        # Read Open vSwitch before the kernel. If a port has a number in the first read, the second read is
-        # then certain to show the port's device as opened.
+        # Read Open vSwitch before the kernel, or a port added between the two reads could look broken.
         self.ovs = self._state.ovs.read()
         bridges = self.ovs.owned.bridges
         self._flows.replica.read_ahead(
@@ -131,8 +130,8 @@ class DevicePass:
     def add(self) -> None:
         """Create and update devices and ports, and wait for the OpenFlow port numbers.
 
-        Bridges come first, so that Open vSwitch creates the bridges while the daemon creates the kernel
-        devices. The daemon then reads the kernel devices back while Open vSwitch opens the ports.
+        To save time, the daemon works in parallel with Open vSwitch. It creates the kernel devices while Open
+        vSwitch creates the bridges, and verifies the devices while Open vSwitch opens the ports.
         """
         plan, ovs, netlink = self._initial_plan, self._state.ovs, self._state.netlink
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
@@ -179,10 +178,10 @@ class DevicePass:
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
-        """Record `ports` as missing at the start of the pass, so that adding them produces events.
+        """Treat `ports` as absent before this reconcile pass, so that recreating them produces events.
 
-        A recreated port gets its old number, and would otherwise look unchanged. This also covers a port that
-        is deleted after the pass has read Open vSwitch but before the pass has read the kernel.
+        A recreated port gets its old OpenFlow port number, so it would otherwise look unchanged. The same
+        applies to a port that disappears between reading Open vSwitch and reading the kernel.
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
@@ -192,9 +191,9 @@ class DevicePass:
             pass_changes.found = replace(pass_changes.found, ofports=remaining)
 
     def _is_connected(self, change: Change) -> bool:
-        """Check whether a shared uplink and the host's replacement device are both on the switch.
+        """Check whether the host's IP addresses can now move from an uplink NIC to a bridge port.
 
-        The host's addresses stay on the uplink until both ports exist.
+        Both the NIC and the port that receives the addresses must be attached to the switch.
         """
         port_names = {key.name for key in self.ovs.ofports}
         return {change.key, host_port_peer(change.key)} <= port_names
@@ -202,8 +201,8 @@ class DevicePass:
     def _is_unbridged_tap(self, change: Change) -> bool:
         """Check whether a change concerns a TAP device that neither joins nor leaves a Linux bridge.
 
-        Open vSwitch can open such a TAP device without preparation. ovs-vswitchd scans all ports after every
-        device change, so the daemon changes the TAP device while ovs-vswitchd is already adding ports.
+        Open vSwitch can open the TAP device without preparation, so the change is postponed until ports are
+        being added. That saves time, because ovs-vswitchd scans all ports after every device change.
         """
         return change.kind is Kind.TAP and not (
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
@@ -258,8 +257,8 @@ class DevicePass:
     def remove(self) -> None:
         """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # A compiler error can appear late in the pass, after new ports have received their numbers. In that
-        # case, plan the removals again, so that the faulty topology keeps its old devices.
+        # Plan the removals again after a compiler error, so that the faulty topology keeps its devices.
+        # A compiler error can first appear after new ports have received their OpenFlow port numbers.
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
@@ -277,8 +276,7 @@ class DevicePass:
             self._await_removals()
         self._apply("links and namespaces to remove", self._state.netlink.apply, plan.netlink_down)
         if is_held and not returns_devices:
-            # ovs-vswitchd deletes its ports in the background. Wait for the deletion, because the internal
-            # device of a bridge exists until then.
+            # Wait until ovs-vswitchd has deleted the ports, because their internal devices exist until then.
             self._await_removals()
 
     def _await_removals(self) -> None:
@@ -291,9 +289,10 @@ class DevicePass:
         return not devices or not self.netlink.devices.keys().isdisjoint(devices)
 
     def _apply_underlays(self, changes: Sequence[Change], progress: Progress) -> list[Failure]:
-        """Apply underlay changes, adding addresses before routes and deleting routes first.
+        """Apply changes to the underlay's IP addresses and tunnel routes.
 
-        Open vSwitch accepts a route only if the bridge has an address.
+        Open vSwitch accepts a route only if the bridge has an address. Routes are therefore added after the
+        addresses and deleted before the addresses.
         """
         netlink, routes = self._state.netlink, self._state.tunnel_routes
         if routes is None:
@@ -325,7 +324,7 @@ class DevicePass:
             self._failures[owner] = failure.message
 
     def outcomes(self, last: Mapping[str, Outcome]) -> dict[str, Outcome]:
-        """Read the devices again after the changes, and return the outcome of each topology."""
+        """Verify the devices after the changes, and return the status of each topology."""
         unprotected = self._state.protection.repair()
         plan = self._plan() if self._tried else self._initial_plan
         remaining = [*plan, *self._state.stale_ports(self.netlink, self.ovs)]
@@ -336,8 +335,7 @@ class DevicePass:
         errors, ports = self.ovs.errors, self.ovs.owned.ports
         pending |= {ports[key].owner: text for key, text in errors.items() if key in ports}
         failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
-        # While an entity waits for its retry, keep the last error from the kernel or Open vSwitch. That error
-        # is more useful than the generic reason "declared, not there".
+        # Until a failed change is retried, report its original error rather than a generic message.
         last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
         failures |= {
             owner: last_failures[owner] for owner in failures.keys() & last_failures.keys() - self._tried

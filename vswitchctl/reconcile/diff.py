@@ -52,8 +52,8 @@ def diff_flows(
 ) -> Delta[FlowKey, FlowValue]:
     """Compare the desired and the observed flows of a bridge.
 
-    `settled` is an earlier desired table that is known to equal the observed flows. If there is such a table,
-    only the parts that have changed since then are compared.
+    `settled` is the last flow table that was verified on the bridge, or None. If it is given, only the flows
+    that have changed since that verification are compared.
     """
     if settled is None or desired is None:
         return diff({} if desired is None else desired.whole, observed)

@@ -1,8 +1,8 @@
-"""Detect drift, which is a change that another program made to the resources of vswitchctl.
+"""Detect drift: changes that other programs make to vswitchctl's devices, flows and meters.
 
-A resource has drifted if it was correct after the previous reconcile pass and now differs from its unchanged
-desired state. A difference is not drift if a changed topology or a changed fact, such as a port number,
-caused it. A resource that could not be created yet has not drifted either.
+A resource has drifted if it was correct after the previous reconcile pass and is wrong now, although its
+desired state is the same. Differences caused by an edited topology or a new port number are not drift.
+Neither is a resource that could not be created yet.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from vswitchctl.reconcile.diff import Delta
 from vswitchctl.reconcile.passes import Pass, PassChanges
 
 MAX_LISTED_RESOURCES = 5
-"""A drift message lists at most this many resources of one entity."""
+"""A drift message lists at most this many affected resources for each node or link."""
 
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """The drift of one entity of a topology, such as a node or a link.
+    """The changes that other programs made to one topology object, such as a node or a link.
 
-    `what` describes the problem with each resource. `bridges` names the bridges whose flows or meters have
-    drifted.
+    `what` contains one description for each affected resource. `bridges` names the bridges whose flows or
+    meters were changed.
     """
 
     owner: Owner
@@ -51,7 +51,7 @@ class _Difference(NamedTuple):
 
 
 def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Drift, ...]:
-    """Return the entities that drifted between two reconcile passes, in the order of detection."""
+    """Return the changes that other programs made between two reconcile passes, in detection order."""
     if not before.outcomes or not (pass_changes.changes or pass_changes.flows or pass_changes.meters):
         return ()
     differences = (
@@ -74,7 +74,7 @@ def find_drift(before: Pass, after: Pass, pass_changes: PassChanges) -> tuple[Dr
 
 
 def settled(done: Pass, owner: Owner) -> bool:
-    """Check whether the entity `owner` was in its desired state after the reconcile pass `done`."""
+    """Check whether a node, link or other topology object was in sync after a reconcile pass."""
     outcome = done.outcomes.get(owner.topology)
     return (
         outcome is not None
@@ -85,7 +85,7 @@ def settled(done: Pass, owner: Owner) -> bool:
 
 
 def healed(drift: Drift, after: Pass) -> bool:
-    """Check whether a reconcile pass has repaired the drift, or the entity is no longer declared."""
+    """Check whether a reconcile pass has repaired the drift, or the affected object was deleted."""
     if after.stale:
         return False
     if drift.owner.topology not in after.outcomes:
@@ -148,8 +148,7 @@ def _find_flow_drift(
         before, after = was.flows.get(bridge), now.flows.get(bridge)
         if before is None or after is None or bridge not in now.ovs.bridges:
             continue
-        # Different table objects may hold equal flows, so compare their content. A flow that is in neither
-        # `old_flows` nor `new_flows` has the same desired value as before.
+        # Find the flows whose desired content has changed, so that they are not mistaken for drift.
         old_flows, new_flows = ({}, {}) if before is after else after.changed_since(before)
         for word, values in _drifted_flow_values(delta, old_flows, new_flows):
             counts = Counter(map(_OWNERS_BYTES, values))
@@ -161,9 +160,9 @@ def _find_flow_drift(
 
 
 _OWNERS_BYTES = itemgetter(slice(0, 8 - RULE_BITS // 8))
-"""This getter extracts the bytes of a flow's cookie that identify the owner, without the rule number.
+"""Extract the bytes of a flow's cookie that identify its node, link or ACL, without the rule number.
 
-The getter must be fast, because it may be applied to 100,000 flows.
+The extraction must be fast, because it may run for 100,000 flows.
 """
 
 

@@ -1,8 +1,8 @@
-"""Compute the desired state of a topology that does not compile.
+"""Keep a topology unchanged on the host while the topology fails to compile.
 
-Such a topology is "held", which means that it stays unchanged on the host. Its desired devices are the
-observed devices, and not the devices from the last compilation. A daemon that has just started has no earlier
-result, and an earlier result may name a TAP device that now belongs to another VM.
+The devices that currently exist are adopted as the topology's desired devices. The last successful
+compilation cannot be used instead: its result is lost in a restart, and may name a TAP device that now
+belongs to another VM.
 """
 
 from __future__ import annotations
@@ -59,11 +59,11 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
 def with_held(
     desired: DesiredState, last: DesiredState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> DesiredState:
-    """Add the existing resources of topologies that do not compile to the desired state.
+    """Add the existing resources of faulty topologies to the desired state, to prevent their deletion.
 
-    `is_held` selects the entities whose resources must stay unchanged. The flows and meters of their bridges
-    are copied from `last`, the previous desired state, so that drift is still repaired. If `last` has no
-    flows for a bridge, as after a restart, the bridge's flows are not changed.
+    `is_held` returns true for the nodes and links to preserve. Their flows and meters are copied from the
+    previous desired state, `last`, so that drift is still repaired. After a restart, no previous flows are
+    known, and the installed flows are left alone.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
@@ -95,7 +95,7 @@ def with_held(
 
 
 def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> DesiredState:
-    """Return the desired state with additional cookies, which identify the owners of flows."""
+    """Return the desired state with extra mappings from flow cookies to topology objects."""
     return replace(desired, cookies=ChainMap(desired.cookies, cookies))  # type: ignore[arg-type]  # read-only
 
 
@@ -111,17 +111,16 @@ def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
 def _kept_ports(
     wanted: OvsState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> Iterator[tuple[PortKey, OvsPortSpec]]:
-    """Yield the existing ports that stay in place while their topology does not compile.
+    """Yield the existing ports to keep while their topology fails to compile.
 
-    Three kinds of ports are omitted, because they must still be deleted:
-
-    - The port of a stopped VM would connect the next VM whose TAP device gets the same name.
-    - A port whose device another topology now declares would block that topology.
-    - The port of an uplink that the host shared before a reboot would disconnect the host.
+    These ports are not kept:
+    - The port of a stopped VM, because a different VM could reuse the TAP device's name.
+    - A port whose device is now needed by another topology.
+    - After a reboot, the port of a NIC that the host also uses, because it would disconnect the host.
     """
     claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
     lost = {change.key for change in lost_uplinks(netlink, ovs)}
-    # The TAP device of a newly started VM is not included, because it has no ownership mark yet.
+    # The TAP device of a newly started VM does not count, because vswitchctl has not labelled it yet.
     running = {tap.owner for tap in netlink.owned.taps.values()}
     for key, port in ovs.owned.ports.items():
         if not is_held(port.owner) or key in lost:
@@ -133,7 +132,7 @@ def _kept_ports(
 
 
 def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
-    """Return the desired resources plus the observed resources whose owner satisfies `is_held`."""
+    """Return the desired resources plus the existing resources that must stay unchanged."""
     kinds = {}
     for kind in fields(desired):
         held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}

@@ -17,7 +17,10 @@ from vswitchctl.reconcile.host_state import StatusReporter
 
 
 class BackgroundWorker(Protocol):
-    """A task with its own thread. A worker that also inherits `Watcher` is notified of each pass."""
+    """A background task with its own thread.
+
+    To be notified after each reconcile pass, the task must also inherit from `Watcher`.
+    """
 
     def start(self) -> None: ...
 
@@ -52,7 +55,7 @@ class RuntimeHooks(Hooks):
     announcements: Callable[[RuntimeContext], Iterable[AnnouncementSource[Any]]] = lambda _: ()
     """This hook creates the feature's sources of address announcements, such as gratuitous ARP."""
     status_reporter: Callable[[], StatusReporter] | None = None
-    """This hook creates a function that reports the entities that workers have not configured yet."""
+    """This hook creates a function that reports what the feature's workers have yet to configure."""
 
 
 def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

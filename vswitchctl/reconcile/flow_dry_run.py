@@ -89,10 +89,10 @@ FlowTester = Callable[[FlowTable], Mapping[FlowKey, str]]
 
 
 class NewFlows(NamedTuple):
-    """The new flows to test for one bridge.
+    """The new flows of one bridge, which are tested before they are installed.
 
-    `there` is true if the bridge already exists on the desired datapath. `target` holds all desired flows of
-    the bridge.
+    The flag `there` is true if the bridge already exists with the desired datapath type. `target` is the
+    bridge's complete desired flow table.
     """
 
     bridge: str
@@ -105,9 +105,9 @@ class NewFlows(NamedTuple):
 class Refused(NamedTuple):
     """A group of flows that a switch rejects for the same reason.
 
-    `entities` lists the topology entities that need the flows, each with its line in the topology file if
-    known. `what` describes the unsupported action or match. `app` names the app that generated the flows, and
-    `table` names their flow table.
+    - `entities` lists the nodes, links or ACLs that need the flows, with their lines in the topology file.
+    - `what` describes the unsupported action or match.
+    - `app` names the OpenFlow application that generated the flows.
     """
 
     bridge: str
@@ -140,12 +140,12 @@ class Refused(NamedTuple):
 def check_flows_supported(
     loop: LoopHandle, candidate: Stored, desired: DesiredState, ovs: ObservedOvs
 ) -> None:
-    """Raise Conflict if a switch on this host would reject new flows of the topology `candidate`.
+    """Raise Conflict if Open vSwitch on this host would reject a proposed topology's new flows.
 
-    `desired` is the host's desired state, including `candidate`. The caller must pause the loop first.
+    `desired` must already include the proposed topology. The caller must pause the reconcile loop first.
 
-    An unreachable switch causes no error, because its flows are installed when the switch returns. Flows that
-    the topology already has are not tested, so that the user can fix a topology step by step.
+    An unreachable switch causes no error, because its flows are installed when it reconnects. Unchanged flows
+    are not tested, so that the user can fix a topology step by step.
     """
     last_flows = loop.snapshot().last_pass.desired.flows
     with suppress(RetryableError), closing(FlowDryRun(loop, candidate, desired, ovs)) as rehearsal:
@@ -172,9 +172,9 @@ def check_flows_supported(
 
 
 def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
-    """Test the flows of a topology that are missing from its bridges, and yield the rejections.
+    """Find out which of a topology's missing flows the switch rejects, and yield the reasons.
 
-    The caller must pause the loop first. Raises Unreachable or ApplyError.
+    The caller must pause the reconcile loop first. Raises Unreachable or ApplyError.
     """
     desired, ovs = loop.snapshot().last_pass.desired, loop.ovs.read()
     for bridge, spec, target in _bridges(stored, desired):
@@ -196,13 +196,13 @@ def _new_or_changed_flows(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey
 
 
 class FlowDryRun:
-    """Tests the flows of several bridges without installing the flows.
+    """Tests whether Open vSwitch accepts flows, without installing them.
 
-    If a datapath accepts a kind of flow for one bridge, that kind is not tested again for other bridges.
+    Once a datapath has accepted a flow, similar flows are not tested again.
 
-    The test creates at most one temporary bridge for each datapath. Call `close` to delete these bridges. The
-    results from a temporary bridge are cached for PLAN_CACHE_TIMEOUT, so that an apply can reuse the results
-    of its plan.
+    If a datapath has no usable bridge, the test creates one temporary bridge, which `close` deletes. The
+    results from a temporary bridge are cached for PLAN_CACHE_TIMEOUT seconds, so that `apply` need not repeat
+    the tests of `plan`.
     """
 
     def __init__(self, loop: LoopHandle, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
@@ -267,7 +267,8 @@ class FlowDryRun:
     def _choose_test_bridge(self, question: NewFlows) -> str | None:
         """Choose a connected bridge on which to test the flows, or return None if there is none.
 
-        The target bridge is preferred. Any other vswitchctl bridge on the same datapath can replace it.
+        The first choice is the bridge for which the flows are meant. The fallback is any vswitchctl bridge on
+        the same datapath.
         """
         datapath = question.spec.datapath_type
         same_datapath = [
@@ -308,9 +309,9 @@ def _find_app(question: NewFlows, key: FlowKey) -> str:
 
 
 def _find_entity(stored: Stored, flow: Flow, desired: DesiredState, bridge: str) -> tuple[str, str | None]:
-    """Return the topology entity that owns a flow, and the entity's line in the topology file.
+    """Return the node, link or ACL that a flow implements, and its line in the topology file.
 
-    A flow without a known owner is attributed to its bridge.
+    A flow with an unknown cookie is attributed to its bridge.
     """
     origin = resolve(cookie(flow.value), desired.cookies)
     entity, rule = (f"nodes/{bridge}", 0) if origin is None else (origin[0].entity, origin[1])

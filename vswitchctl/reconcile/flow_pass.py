@@ -27,9 +27,10 @@ from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_d
 from vswitchctl.time_scale import scaled
 
 NEW_BRIDGE_TIMEOUT = scaled(1.0)
-"""The early installation of flows waits this many seconds for ovs-vswitchd to create new bridges.
+"""The first attempt to install flows waits at most this many seconds for new bridges to appear.
 
-Creating a bridge normally takes milliseconds. `FlowPass.correct` later waits longer for a slow bridge.
+Creating a bridge normally takes milliseconds. A slow bridge gets a second attempt with a longer timeout, in
+`FlowPass.correct`.
 """
 
 MAX_PARALLEL_BRIDGES = 8
@@ -65,16 +66,17 @@ class FlowPass:
         self._flushing = Lock()
         self._unreachable_bridges: set[str] = set()
         self._previous_flows: dict[str, tuple[PartedTable, ObservedFlows]] = {}
-        """This mapping stores each bridge's previous desired flows and the observed flows that matched them.
+        """The last verified flows of each bridge, as (desired, observed), for incremental updates.
 
-        An entry is dropped if an update of the bridge fails. An entry is valid only for that same
-        `ObservedFlows` object, because a later read may contain changes by other programs.
+        A failed update deletes the bridge's entry. Reading the bridge's flows again invalidates the entry,
+        because other programs may have changed the flows.
         """
 
     def fill(self, desired: DesiredState, new: Collection[str], existing: Collection[str]) -> None:
         """Install the flows of new bridges while the kernel is still creating their port devices.
 
-        Failures are ignored here, because `correct` later retries the flows and reports the errors.
+        Failures are ignored, because a later step of the reconcile pass retries the flows and reports the
+        errors.
         """
         self._plan(desired, {*existing, *new})
         self._connect_bridges(NEW_BRIDGE_TIMEOUT)
@@ -86,20 +88,21 @@ class FlowPass:
     def correct_ahead(
         self, desired: DesiredState, bridges: Collection[str], existing: Collection[str]
     ) -> None:
-        """Update the meters and flows of `bridges` while Open vSwitch is opening their new ports.
+        """Update the meters and flows of `bridges` early, while Open vSwitch is opening their new ports.
 
-        `existing` names the other bridges that exist.
+        `existing` lists vswitchctl's bridges on the host, which may still use conntrack zones that the new
+        flows need.
         """
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
             try:
                 self._update_meters(bridge)
                 self._update_flows(bridge)
-            except RetryableError:  # The method `correct` later retries this bridge and reports the error.
+            except RetryableError:  # A later step retries this bridge and reports the error.
                 self._previous_flows.pop(bridge, None)
 
     def correct(self, desired: DesiredState, bridges: Collection[str]) -> None:
-        """Update the meters and flows of all desired bridges. `bridges` names the bridges that exist."""
+        """Bring the meters and flows of the existing `bridges` to their desired state."""
         self._plan(desired, bridges)
         self._connect_bridges(SESSION_TIMEOUT)
         self._correct(self._reachable_bridges())
@@ -135,7 +138,7 @@ class FlowPass:
     def _keep_held_zones_closed(self) -> None:
         """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
-            # A bridge that does not reply already blocks the reuse of zones (see `_old_users`).
+            # Skip unreachable bridges, because `_old_users` already blocks conntrack zone reuse for them.
             if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
@@ -192,16 +195,14 @@ class FlowPass:
             return
         if settled is not None:
             self._previous_flows[bridge] = settled, observed
-            # Mark the bridge as out of sync until its flows are verified, because the pass may fail or be
-            # interrupted.
+            # Mark the bridge as out of sync first, in case the flow update fails or is interrupted.
             self.replica.unsettle(bridge)
         before, read = self._previous_flows.get(bridge, (None, None))
         if before is not None and read is observed:
             if self._update_changed_flows(bridge, target, before, observed):
                 self.replica.settle(bridge, target)
                 return
-            # Fetch the cached flows again. A large update reloads the whole cache, so the incremental check
-            # can fail although the flows are correct.
+            # A large update replaces the flow cache, so fetch the cached flows again before comparing them.
             observed = self.replica.flows(bridge)
         whole = target.whole
         if observed.owned != whole:
@@ -234,9 +235,10 @@ class FlowPass:
     def _make(
         self, bridge: str, desired: FlowTable, there: FlowTable, foreign: FlowTable, *, whole: bool = False
     ) -> None:
-        """Replace the flows `there` with the flows `desired` in one bundle, and verify the result.
+        """Change a bridge's flows to `desired` in one OpenFlow bundle, and verify the result.
 
-        `whole` is true if both tables cover the entire bridge instead of only the changed parts.
+        The argument `there` contains the currently installed flows. `whole` is true for a full update of the
+        bridge, and false for an incremental update.
         """
         conflicts = desired.keys() & foreign.keys()
         for key in conflicts:
@@ -298,7 +300,7 @@ class FlowPass:
             self._bind_packet_in_meters(bridge)
 
     def _bind_packet_in_meters(self, bridge: str) -> None:
-        """Write the flows of table punt again, so that they use the meters that were just added.
+        """Reinstall the flows that send packets to the controller, so that they use newly added meters.
 
         Open vSwitch looks up the meter of a controller action only when the flow is added, and keeps the flow
         when the meter is deleted (ofproto_fix_controller_action in ofproto/ofproto.c).
@@ -375,17 +377,16 @@ class FlowPass:
         self._zones.flushed(uses)
 
     def open_zones(self, ovs: Ovs) -> None:
-        """Flush the reassigned conntrack zones, and install the flows of their new interfaces.
+        """Flush the conntrack zones that move to new interfaces, and install those interfaces' flows.
 
-        Call this method after obsolete bridges have been deleted, so that their flows no longer use the
-        zones.
+        Delete obsolete bridges before calling this method, because their flows may still use the zones.
         """
         if self._handover.waiting:
             self._keep_held_zones_closed()
         waiting = sorted(self._handover.waiting)
         if not waiting:
             return
-        # Skip the zones that have meanwhile been flushed for another bridge, which may already use them.
+        # Do not flush a conntrack zone twice, because another bridge may already have started to use it.
         uses = self._zones.not_flushed(self._handover.uses())
         try:
             for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
@@ -406,9 +407,9 @@ class FlowPass:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]
 
     def _old_users(self, ovs: Ovs) -> str:
-        """Describe the bridges that may still send a previous interface's traffic to a conntrack zone.
+        """Explain which bridges prevent the reuse of conntrack zones, or return '' if none do.
 
-        Returns an empty string if there are no such bridges.
+        A bridge that is unreachable or could not be deleted may still have old flows that use the zones.
         """
         bridges = self._leftover_bridges(ovs) | self._unreachable_bridges
         return ", ".join(
@@ -425,6 +426,6 @@ class FlowPass:
         self._bridge_failed(bridge, reason, owner)
 
     def _bridge_failed(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
-        """Record a failure for the entity `owner`, or for the bridge itself if `owner` is None."""
+        """Record an error on a bridge, and attribute it to a topology object (by default, the bridge)."""
         self._previous_flows.pop(bridge, None)
         self.failures[owner or self._desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {reason}"

@@ -92,11 +92,11 @@ class FlowReplica:
         return self._openflow.read(bridge)
 
     def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
-        """Read back the flows that were just changed, and update the cache. Raises Unreachable.
+        """Read the flows that were just changed from the switch, update the cache, and return them.
 
-        `keys` identifies the changed flows, and `values` holds their old and new values. If the values have
-        only a few distinct cookies, only the flows with those cookies are read and returned. Otherwise, the
-        whole bridge is read, and all flows that vswitchctl owns are returned.
+        `keys` identifies the changed flows, and `values` contains their old and new contents. A small change
+        is read back by cookie. If the change involves many cookies, all of vswitchctl's flows on the bridge
+        are read and returned. Raises Unreachable.
         """
         observed = self._flows.get(bridge)
         cookies = None if observed is None else _collect_cookies(map(cookie, values))
@@ -110,7 +110,7 @@ class FlowReplica:
         return installed
 
     def settle(self, bridge: str, desired: PartedTable) -> None:
-        """Record that a bridge's flows equal `desired`, so the next pass compares only changed parts."""
+        """Record that a bridge's flows equal `desired`, so that the next update can be incremental."""
         self._settled[bridge] = desired
 
     def settle_whole(self, bridge: str, desired: PartedTable) -> None:
@@ -119,7 +119,7 @@ class FlowReplica:
         To save memory, the cache then shares its byte strings with `desired`.
         """
         observed, whole = self._flows[bridge], desired.whole
-        # The cache may already use the same key objects as the desired flows that were sent to the switch.
+        # Check whether the cache already shares its memory with the desired flows.
         is_shared = next(iter(observed.owned), None) is next(iter(whole), None)
         if not is_shared:
             self._flows[bridge] = replace(observed, owned=dict(whole))

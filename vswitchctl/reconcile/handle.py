@@ -30,13 +30,13 @@ class LoopHandle(Protocol):
     preview: Preview
 
     def snapshot(self) -> Snapshot:
-        """Return the current state of the loop. This method does no I/O and does not wait for a pass."""
+        """Return the current state of the reconcile loop, without I/O and without waiting for a pass."""
 
     def submit(self, fact: Fact[Value], value: Value) -> None:
-        """Pass a background worker's observation to the loop, and request a pass if `value` is new."""
+        """Report a background worker's result to the reconcile loop, which runs if the value has changed."""
 
     def mark(self, bridge: str | None = None) -> None:
-        """Request a pass. If a bridge is given, the pass reads the flows of that bridge again."""
+        """Request a reconcile pass. If a bridge is given, the pass reads that bridge's flows again."""
 
     def watch(self, watcher: Watcher) -> None:
         """Register a watcher that the loop calls at every step and after every reconcile pass."""
@@ -59,16 +59,16 @@ class LoopHandle(Protocol):
 
     @property
     def remote(self) -> RemoteLoops | None:
-        """Return the loops of the remote switches, or None if this loop itself manages a remote switch."""
+        """Return the reconcile loops of remote switches. Only a host's loop has them; others return None."""
 
     def at(self, bridge: str) -> LoopHandle:
-        """Return the loop that manages a bridge: this loop, or the loop of a remote switch."""
+        """Return the reconcile loop of the host or remote switch that contains `bridge`."""
 
     def hangs(self) -> dict[str, Activity]:
         """Return the stuck step of each hanging reconcile loop, keyed by host or remote switch."""
 
     def paused(self) -> AbstractContextManager[None]:
-        """Wait for the running pass, and delay further passes until the block ends.
+        """Pause the reconcile loop for the duration of a `with` block, after its current pass has ended.
 
         Raises Unreachable if the loop hangs, or if a remote switch stays busy for too long.
         """
@@ -80,15 +80,15 @@ class LoopHandle(Protocol):
         """
 
     def read_intent(self) -> Intent:
-        """Return the topologies that the next pass will read. Raises Unreachable."""
+        """Return the stored topologies that the next reconcile pass will apply. Raises Unreachable."""
 
     def read_protections(self) -> tuple[DeviceProtection, ...]:
         """Query the kernel for the filters that protect the host's IP stack. Raises ApplyError."""
 
     def ofports(self) -> Mapping[PortKey, int]:
-        """Return the OpenFlow numbers of our ports. Raises Unreachable.
+        """Return the OpenFlow port numbers of the ports that vswitchctl manages. Raises Unreachable.
 
-        The numbers on remote switches come from the last pass.
+        For remote switches, the port numbers are cached from the last reconcile pass.
         """
 
     def flows(self, bridge: str) -> ObservedFlows:
@@ -108,7 +108,7 @@ class LoopHandle(Protocol):
 
 
 class RemoteLoops(Protocol):
-    """The reconcile loops of the switches that run no daemon."""
+    """The reconcile loops that manage remote switches, which run no vswitchctl daemon."""
 
     def at(self, bridge: str) -> LoopHandle | None:
         """Return the loop of the remote switch that contains `bridge`, or None."""

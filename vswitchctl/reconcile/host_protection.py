@@ -1,4 +1,4 @@
-"""Keep the filters that protect the host's IP stack in place, and report the devices that lack them."""
+"""Maintain the packet filters that keep virtual network traffic out of the host's IP stack."""
 
 from __future__ import annotations
 
@@ -32,9 +32,10 @@ def foreign_devices(
     uplinks: Mapping[str, Owner],
     has_all_uplinks: bool,
 ) -> ForeignDevices:
-    """Return the devices that vswitchctl does not own but that may need a protective filter.
+    """Return the libvirt bridges, TAP devices and uplinks that may need a filter to protect the host.
 
-    The libvirt network of a deleted topology remains while VMs use it, so that network's bridge is included.
+    The result includes the libvirt bridges of deleted topologies, because libvirt networks remain while VMs
+    use them.
     """
     bridges = {
         network.bridge: Owner("", f"networks/{network.name}")
@@ -92,7 +93,7 @@ class HostProtection:
         self._has_all_uplinks = not desired.faults
 
     def repair(self) -> dict[Owner, Remark]:
-        """Add the missing filters, and return a failure for each entity whose filter is still incorrect.
+        """Add the missing packet filters that protect the host's IP stack, and return the failures.
 
         Raises ApplyError.
         """
@@ -112,7 +113,7 @@ class HostProtection:
         return {protection.owner: Remark("failed", protection.problem) for protection in failed}
 
     def report(self) -> tuple[DeviceProtection, ...]:
-        """Read the state of every filter from the kernel. Raises ApplyError."""
+        """Read the state of the host's protective packet filters from the kernel. Raises ApplyError."""
         return self._netlink.read_protections(self._read_foreign_devices())
 
     def _read_foreign_devices(self) -> ForeignDevices:

@@ -45,7 +45,10 @@ MISSING_DEVICE = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset(
 """This placeholder represents a device that does not exist."""
 
 UNKNOWN_OWNER = Owner("", "hosts")
-"""This placeholder owns a leftover underlay address whose topology is unknown after a restart."""
+"""A leftover underlay IP address is attributed to this placeholder if its topology is unknown.
+
+That can happen after the daemon restarts.
+"""
 
 
 def has_underlay_bridges(ovs: ObservedOvs) -> bool:
@@ -62,10 +65,11 @@ def with_underlays(
     routes: Mapping[str, frozenset[RouteSpec]],
     last: Mapping[str, UnderlaySpec],
 ) -> ObservedNetlink:
-    """Return the observed kernel state with the observed underlays added.
+    """Add the current underlay configuration (IP addresses and routes) to the observed kernel state.
 
-    `routes` maps each bridge to its tunnel routes. `last` holds the previously desired underlays. An address
-    on a device without an underlay bridge has no ownership mark, so its owner is taken from `last`.
+    `routes` maps each bridge to its tunnel routes. `last` is the underlay configuration from the previous
+    reconcile pass. It is needed to find the topology of an address that is set directly on a NIC, because the
+    NIC does not record the topology.
     """
     devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
     underlays = {}
@@ -94,7 +98,7 @@ def with_underlays(
 
 
 def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str]:
-    """Return the host's devices that are attached to vswitchctl's ports, except underlay devices."""
+    """Return the host's network devices that serve as bridge uplinks, excluding the tunnel underlay."""
     candidates = netlink.addressed.keys() | (netlink.taps.keys() - netlink.owned.taps.keys())
     return frozenset(
         name
@@ -106,7 +110,10 @@ def _uplink_devices(netlink: ObservedNetlink, ovs: ObservedOvs) -> frozenset[str
 
 
 def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteSpec]:
-    """Return vswitchctl's routes whose next hop is in a subnet that vswitchctl added to `device`."""
+    """Return the routes that vswitchctl has added through `device`.
+
+    A route matches if its next hop is in a subnet that vswitchctl configured on the device.
+    """
     subnets = [ip_interface(address).network for address in device.given]
     return frozenset(
         route for route in netlink.routes if any(ip_address(route.via) in subnet for subnet in subnets)
@@ -114,23 +121,24 @@ def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteS
 
 
 USE_CHECK_INTERVAL: Final = scaled(5.0)
-"""While the host itself uses an uplink device, the daemon checks the device at this interval.
+"""If the host itself uses an uplink's NIC, the daemon checks this often whether the NIC is free.
 
-Polling is necessary because most changes in the use of a device produce no event.
+The value is in seconds. Polling is necessary because most changes in the use of a NIC produce no event.
 """
 
 
 MOVED_TAP_TIMEOUT: Final = scaled(1.0)
-"""A pass waits this many seconds for libvirt to describe a VM whose TAP was moved to another bridge."""
+"""After a TAP device moves to another bridge, libvirt has this many seconds to describe the VM."""
 
 PLAN_CACHE_TIMEOUT: Final = 60.0
 """A compiled topology stays cached for this many seconds, while the user reviews its plan."""
 
 
 class HostUses:
-    """Tracks how the host itself uses the devices that are declared as uplinks.
+    """Tracks whether the host itself uses its uplink NICs, for example for IP addresses or routes.
 
-    `known` holds the data for the last compilation, and stays the same object until the data changes.
+    `known` holds the latest result. The object is replaced only if the result changes, so that caches stay
+    valid.
     """
 
     def __init__(self, read: Callable[[Collection[str]], Mapping[str, DeviceUse]]) -> None:
@@ -158,7 +166,7 @@ LOG = logging.getLogger(__name__)
 
 
 class StatusInputs(NamedTuple):
-    """The data from which a feature derives the status of its entities, in each pass and each plan."""
+    """The data that a feature needs to report whether its resources on this host are ready."""
 
     host: str
     intent: Intent
@@ -167,10 +175,10 @@ class StatusInputs(NamedTuple):
 
 
 EntityStatus = tuple[Mapping[Owner, str], Mapping[Owner, Remark]]
-"""A feature reports the status of its entities as two mappings.
+"""A feature's status report for topology objects, such as nodes and networks.
 
-The first mapping gives the reason for each pending entity, for which an apply waits. The second mapping holds
-remarks that do not delay an apply.
+The first mapping explains why objects are not ready yet. An apply waits for those objects. The second mapping
+contains notes that do not delay an apply.
 """
 
 StatusReporter = Callable[[StatusInputs], EntityStatus]
@@ -211,9 +219,9 @@ class HostState:
         self.uplink_devices = uplink_devices
         self.protection = HostProtection(host, netlink, domains)
         self.submitted: SubmittedFacts = {}
-        """Background workers submit these facts. Their threads replace the mapping without the lock."""
+        """The latest results from background workers, which replace this mapping without taking the lock."""
         self.underlays: Mapping[str, UnderlaySpec] = {}
-        """These underlays were desired in the last finished reconcile pass."""
+        """The desired underlay addresses and routes from the last finished reconcile pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
         self.lock = WatchedLock(hang_timeout)
         self._compiler = ContainedCompiler(compiler, self._compiling)
@@ -222,7 +230,7 @@ class HostState:
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
-        # This empty mapping is a placeholder for the facts that `compile_ahead` fills in later.
+        # This empty mapping stands in for heartbeat and NIC usage data, which `compile_ahead` adds later.
         self._placeholder_facts = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
@@ -317,7 +325,7 @@ class HostState:
         return self._with_worker_status(desired, intent)
 
     def _with_worker_status(self, desired: DesiredState, intent: Intent) -> DesiredState:
-        """Add the status of the entities that the background workers of features configure."""
+        """Add the status reports of the features' background workers to the desired state."""
         inputs = StatusInputs(self.host, intent, self.submitted, self.domains)
         for report_status in self._status_reporters:
             pending, remarks = report_status(inputs)
@@ -328,15 +336,15 @@ class HostState:
         return desired
 
     def set_uplinks_up(self, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
-        """Bring up the devices of new uplinks and bond members, even without the intent database."""
+        """Bring up the NICs of new uplinks and bonds. This works without the topology database."""
         if self.uplink_devices is not None:
             self.uplink_devices.take(_uplink_devices(netlink, ovs))
 
     def release_uplinks(self) -> None:
-        """Remove shared uplinks from their bridges after a reboot, so the host can use them directly.
+        """After a reboot, detach the NICs that the host shares with bridges, to restore its connectivity.
 
-        The host may need these uplinks to reach the intent database, and the bridges forward no host traffic
-        until the database has been read. Raises Unreachable.
+        The bridges forward no host traffic until the daemon has read the topology database. The host may need
+        these NICs to reach that database. Raises Unreachable.
         """
         netlink, ovs = self.netlink.read(), self.ovs.read()
         self.set_uplinks_up(netlink, ovs)

@@ -1,8 +1,8 @@
 """Run the reconcile loop, which applies all changes to the host, one pass at a time.
 
-The loop is level-triggered. An event handler does no I/O, and only calls `mark` to request a pass. Each pass
-reads the state that is cheap to read, compiles the topologies and applies the differences. A failed change
-appears in the status of its entity and is retried.
+The loop is level-triggered: event handlers do no I/O and only request a pass. Each pass reads the host's
+state (from caches if reading is expensive), compiles the topologies and applies the differences. A failed
+change is reported in the status and retried.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class DeadTunnels:
     def __init__(self) -> None:
         self._since: dict[PortKey, float] = {}
         self.next_due: float | None = None
-        """At this monotonic time, the next new tunnel counts as failed unless it has come up."""
+        """The earliest monotonic time at which a new tunnel's startup timeout expires, or None."""
 
     def __call__(self, down: Mapping[PortKey, bool], now: float) -> frozenset[PortKey]:
         """Return the tunnels that count as failed at the monotonic time `now`.
@@ -80,7 +80,8 @@ RETRY_INTERVAL = 2.0
 def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
     """Return the ACL rules of a topology, keyed by flow cookie.
 
-    `other` is another version of the topology. ACLs that both versions share unchanged are omitted.
+    If a second version of the topology is passed as `other`, only the ACLs that may differ from that version
+    are included.
     """
     acls = stored.topology.acls
     if other is not None:
@@ -98,14 +99,17 @@ class RemotePasses(RemoteLoops, Protocol):
     """The interface that a host's reconcile pass uses to manage the loops of remote switches."""
 
     def follow(self, intent: Intent) -> None:
-        """Run a loop for each remote switch that this host manages."""
+        """Run a reconcile loop for each remote switch that this host manages."""
 
     def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
-        """Merge a pass of the host with the latest results of the remote switches."""
+        """Add the latest results from the remote switches to the result of this host's reconcile pass."""
 
 
 class Loop:
-    """Drives one host to its desired state. `LoopHandle` documents the methods for other threads."""
+    """The reconcile loop, which keeps one host's network configuration in its desired state.
+
+    The methods that other threads may call are documented in `LoopHandle`.
+    """
 
     def __init__(
         self,
@@ -118,9 +122,9 @@ class Loop:
     ) -> None:
         """Create the reconcile loop of a host or a remote switch.
 
-        `remote` manages the switches that run no daemon, whose results are merged into this host's results.
-        `query_timeout` is the number of seconds that a query waits for a running pass, or -1 for no limit.
-        `replica` is an existing flow cache, which may already be reading the flows.
+        - `remote` runs the loops of the remote switches that this host manages.
+        - `query_timeout` is how many seconds a query waits for a running pass, or -1 for no limit.
+        - `replica` is an existing flow cache to reuse, which may already be loading flows.
         """
         self.store = store
         self.state = state
@@ -142,7 +146,7 @@ class Loop:
         self._step = PassStep()
         self._pass = Pass()
         self._hanging: Pass | None = None
-        """While the loop hangs, this attribute holds a copy of the last pass that is marked as stale."""
+        """While the reconcile loop hangs, queries get this copy of its last result, marked as outdated."""
         self._outcomes: Mapping[str, Outcome] = {}
         self._begun = 0
         self._watchers: tuple[Watcher, ...] = ()
@@ -212,7 +216,7 @@ class Loop:
         if self.remote is None or last_ovs is None:
             return local
         remote = {key: number for key, number in last_ovs.ofports.items() if self.remote.at(key.bridge)}
-        # Without remote ports, return the original object, so that callers can reuse results cached for it.
+        # Avoid copying the port numbers if none are remote, because callers cache by object identity.
         return local | remote if remote else local
 
     def read_intent(self) -> Intent:
@@ -222,7 +226,7 @@ class Loop:
         return self.state.protection.report()
 
     def give_up(self, reason: str) -> None:
-        """Discard the cached flows, and mark the last pass as stale with the given reason."""
+        """Discard the cached flows, and mark the last reconcile result as outdated because of `reason`."""
         self.replica.forget_all()
         self._publish(replace(self._pass, stale=reason, changes=0))
 
@@ -259,9 +263,9 @@ class Loop:
         return None
 
     def finish(self, seconds: float) -> Pass:
-        """Run passes until no entity, such as a remote switch, is pending, or `seconds` have elapsed.
+        """Run reconcile passes until no work is pending, or until `seconds` have elapsed.
 
-        Do not call this method while `run` is active.
+        Do not call this method while the loop is already running through `run`.
         """
         deadline = time.monotonic() + seconds
         done = self.reconcile()
@@ -302,7 +306,7 @@ class Loop:
         with self._wake:
             deadlines = self._backoff.next_due(), self._dead_tunnels.next_due, self.state.uses.next_due
             due = min((deadline for deadline in deadlines if deadline is not None), default=None)
-            # If the last pass could not read the host's state, all other retries wait for the next attempt.
+            # If the last pass could not read the host's state, ignore other deadlines and wait a fixed time.
             if self._pass.stale:
                 due = time.monotonic() + RETRY_INTERVAL
             timeout = None if due is None else max(0.0, due - time.monotonic())
@@ -341,7 +345,7 @@ class Loop:
     def _pass_once(self) -> tuple[Pass, PassChanges]:
         try:
             full_intent = self.store.read()
-        except Unreachable:  # The intent database has been unreachable since the daemon started.
+        except Unreachable:  # The topology database has been unreachable since the daemon started.
             with suppress(RetryableError):  # If releasing the uplinks fails, the next pass tries again.
                 self.state.release_uplinks()
             raise
@@ -399,8 +403,8 @@ class Loop:
             )
         unseen = intent.keys() - self._known.keys()
         applied = self.store.applied() if unseen else {}
-        # Rules may have been edited while the daemon was stopped. Reset a topology's hit counts unless this
-        # host has already applied its current generation.
+        # ACL rules may have been edited while the daemon was stopped.
+        # Reset a topology's ACL hit counts unless this host has already applied its current version.
         for name in unseen:
             if name not in applied or applied[name][0] != intent[name].generation:
                 self.openflow.forget_counts(_rules_by_cookie(intent[name]))

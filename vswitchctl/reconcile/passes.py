@@ -22,10 +22,10 @@ class Outcome:
 
     - `generation` is the version of the topology that was compiled.
     - `verified` is true if the host's state was read back and matches the topology.
-    - `failures` and `pending` map each failed or waiting entity to the reason.
+    - `failures` and `pending` explain why nodes or links have failed or are not ready yet.
     - `gone` is true if the topology is no longer declared for this host.
     - `remarks` holds notes that do not delay an apply, for example that a VM is not running.
-    - `members` lists the VM NICs that had joined the topology by network name when it was compiled.
+    - `members` lists the VM NICs whose libvirt XML named one of the topology's networks at compile time.
     """
 
     generation: int
@@ -92,9 +92,11 @@ def _filter_by_topology(topology: str, reasons: Mapping[Owner, str]) -> dict[Own
 class PassChanges:
     """The differences that a reconcile pass found, and the changes that the pass attempted.
 
-    `found` is the state of Open vSwitch at the start of the pass. `flows` and `meters` list the differences
-    of each bridge that was compared in full. A bridge that was compared incrementally had no unexpected
-    differences. `flow_mods` counts the flow modifications that were sent to each bridge.
+    - `found` is the state of Open vSwitch at the start of the pass.
+    - `flows` and `meters` list the differences between the desired and the actual state of each bridge.
+    - `flow_mods` counts the flow modifications that were sent to each bridge.
+
+    Incremental flow updates are not listed in `flows`, because they contain no unexpected differences.
     """
 
     found: ObservedOvs | None = None
@@ -146,7 +148,10 @@ class Watcher:
         """Handle the start of a new step in the running reconcile pass."""
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Handle the end of a pass. The loop's snapshot already contains `after`."""
+        """Handle the end of a reconcile pass, given the results of the previous pass and the new pass.
+
+        The new result is already visible to other threads.
+        """
 
     def hangs(self) -> None:
         """Handle the report that the reconcile loop hangs. This method runs in the watchdog's thread."""

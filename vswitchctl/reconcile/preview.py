@@ -22,14 +22,14 @@ class Preview:
         self._state = state
         self._replica = replica
         self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
-        """This cache holds the time of each datapath's last dry run, and the accepted kinds of flows."""
+        """For each datapath, this cache records when flows were last tested and which kinds were accepted."""
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
-        """Read the kernel's devices and the underlays. Raises ApplyError."""
+        """Read the kernel's network devices and the underlay's addresses and routes. Raises ApplyError."""
         return self._state.read_netlink(ovs)
 
     def facts(self, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
-        """Return the facts about the host that the compiler needs."""
+        """Return the host data that is needed to compile topologies, such as port numbers and VMs."""
         return self._state.facts(ovs, netlink)
 
     def system_datapath(self, ovs: ObservedOvs) -> bool:
@@ -39,7 +39,10 @@ class Preview:
     def compile(
         self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink, *, planned: str
     ) -> DesiredState:
-        """Return the desired state. The topology `planned` stays cached, because it may be applied soon."""
+        """Compile the topologies into the host's desired devices and flows.
+
+        The result for the topology named by `planned` stays cached, because the user may apply it soon.
+        """
         self._state.expect(planned)
         return self._state.compile(intent, ovs, netlink)
 
@@ -58,5 +61,5 @@ class Preview:
         return diff_flows(desired, observed or {}, settled)
 
     def is_in_sync(self, bridge: str) -> bool:
-        """Check whether the flows of a bridge are known to equal the flows that a pass compiled."""
+        """Check whether a bridge's installed flows are known to match its desired flows."""
         return self._replica.settled(bridge) is not None

@@ -67,7 +67,7 @@ class Ovs(Protocol):
 
 
 class IntentStore(Protocol):
-    """The operations of the intent database that the reconcile loop uses."""
+    """The interface through which the reconcile loop reads topologies and reports their status."""
 
     def read(self) -> Intent: ...
 
@@ -77,10 +77,9 @@ class IntentStore(Protocol):
     def report(self, topology: str, generation: int, status: str, reason: str) -> None: ...
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """Report which topologies remain on this host.
+        """Report which topologies remain on this host, and which could not be deleted.
 
-        `there` names the topologies that are present. `failed` maps each incompletely deleted topology to the
-        reason for the failure.
+        The first argument names the remaining topologies. `failed` maps topology names to deletion errors.
         """
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:

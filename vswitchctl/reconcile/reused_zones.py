@@ -28,7 +28,7 @@ class Zones:
     scanned. After a restart, the daemon rebuilds this data from the installed flows.
     """
 
-    # Snapshots share the `users` mapping, so the mapping is replaced instead of modified.
+    # Replace the `users` mapping instead of modifying it, because state snapshots refer to the same object.
     users: Mapping[int, int] = field(default_factory=dict)
     seen: set[str] = field(default_factory=set)
 
@@ -43,7 +43,7 @@ class Zones:
                 self.users = {**new_users, **self.users}
 
     def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
-        """Return the (zone, interface) pairs that the desired flows newly assign."""
+        """Return the (conntrack zone, interface) assignments that the desired flows would introduce."""
         if desired == observed:
             return set()
         entering = select_zone_flows(desired).items()
@@ -54,11 +54,11 @@ class Zones:
         return {(zone, user) for zone, user in uses if self.users.get(zone) != user}
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
-        """Record that each zone in `uses` was flushed and now belongs to its new interface."""
+        """Record that the given conntrack zones were flushed and now belong to their new interfaces."""
         self.users = {**self.users, **dict(uses)}
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
-        """Check whether any zone in `uses` is known to have belonged to an interface before."""
+        """Check whether any of the given conntrack zones was previously assigned to an interface."""
         return any(zone in self.users for zone, _ in uses)
 
 
@@ -73,7 +73,7 @@ class Handover:
     waiting: dict[str, set[ZoneUse]] = field(default_factory=dict)
 
     def closed(self, bridge: str, desired: FlowTable, observed: FlowTable) -> FlowTable:
-        """Return the desired flows, changed to drop the packets for zones that still need a flush."""
+        """Return the desired flows, modified to drop packets that would enter an unflushed conntrack zone."""
         reassigned = self.zones.given(desired, observed)
         if not reassigned:
             return desired

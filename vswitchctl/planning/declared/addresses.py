@@ -1,4 +1,4 @@
-"""Find the interfaces whose IP addresses a plan changes, including VMs that joined through libvirt."""
+"""Find the interfaces whose IP addresses would change if a proposed topology were applied."""
 
 from __future__ import annotations
 
@@ -18,10 +18,11 @@ from vswitchctl.topology.queries.dhcp import lease_time_of
 
 
 def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:
-    """Predict the IP addresses that NICs which joined through libvirt will have in the new topology.
+    """Predict the new IP addresses of the VM NICs whose libvirt XML names a network of the topology.
 
-    The hosts use the same algorithm in `intent/member_rows.py`. If several hosts want the same free address,
-    the host that writes first gets the address. The result can then differ from this prediction.
+    The hosts choose the real addresses with the same algorithm (see `intent/member_rows.py`). The prediction
+    can be wrong if several hosts choose the same free address, because the first host to store the address
+    gets it.
     """
     if not stored.members or shares_layout(
         reuse_unchanged_objects(topology, stored.declared), stored.declared
@@ -56,11 +57,11 @@ def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]
 def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
     """Yield the interfaces whose IP addresses differ between two topologies.
 
-    Both topologies must include the VMs that joined through libvirt.
+    Both topologies must include the undeclared VMs whose libvirt XML connects them to a network.
     """
     if old.nodes is new.nodes:
         return
-    # A VM's node gets another name if the file starts or stops declaring the VM. Its NICs stay the same.
+    # Match NICs by MAC address, because adding or removing a VM's declaration renames the VM's node.
     renamed_nics = {
         (node.tenant, mac): interface
         for name, node in old.nodes.items()
@@ -94,10 +95,10 @@ def _has_dhcp(topology: Topology, interface: Interface) -> bool:
 
 
 def _describe_lease(topology: Topology, interface: Interface) -> str:
-    """Return the lease time of an interface in words, or '' if the interface has no lease.
+    """Return an interface's DHCP lease time, such as '12 hours', or '' if its network has no DHCP.
 
-    A client normally renews after half of this time. If the server's address changes too, the client may
-    start again only when its lease expires (RFC 2131 section 4.4.5).
+    A client normally renews after half of the lease time. If the DHCP server's address has changed, the
+    client may need the whole lease time to get a new lease (RFC 2131 section 4.4.5).
     """
     if not _has_dhcp(topology, interface):
         return ""

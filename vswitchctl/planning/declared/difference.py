@@ -38,16 +38,17 @@ COSMETIC_KEYS: Final = frozenset({"description", "labels", "expect", "standalone
 
 
 class Declaration(NamedTuple):
-    """A topology, and the 'file:line' of each of its entities."""
+    """A topology, and the 'file:line' at which each of its nodes, networks and rules is declared."""
 
     topology: Topology
     sources: Mapping[str, str]
 
 
 class _Subject(NamedTuple):
-    """Identifies the object that a change affects.
+    """Identifies a changed object of the topology file, such as a node, a route or an ACL rule.
 
-    `path` is the key for looking up the object's source location, if that key differs from `entity`.
+    For the second rule of the ACL 'web', `entity` is 'acls/web' and `path` is 'acls/web/2'. Both values are
+    used to look up the object's line in the file.
     """
 
     kind: str
@@ -57,15 +58,18 @@ class _Subject(NamedTuple):
 
 
 def declared_changes(old: Declaration | None, new: Declaration | None) -> tuple[DeclaredChange, ...]:
-    """Return the differences between two topology documents.
+    """Return the differences between two versions of a topology file.
 
-    `old` is None for the first apply, and `new` is None for a destroy.
+    `old` is None if the topology is being created. `new` is None if the topology is being deleted.
     """
     return tuple(_Comparison(old, new).changes())
 
 
 class _Comparison:
-    """Compares two documents. In each method, `old` or `new` is None if that document lacks the object."""
+    """Lists the differences between two versions of a topology.
+
+    In each method, `old` is None for an added object and `new` is None for a removed object.
+    """
 
     def __init__(self, old: Declaration | None, new: Declaration | None) -> None:
         self._old = old.topology if old else None
@@ -173,7 +177,7 @@ class _Comparison:
             yield self._change(subject, old_rule, new_rule, fields, context)
 
     def _interface_order(self, old: Any, new: Any) -> list[FieldChange]:
-        """Return a change if a new order of a namespace's interfaces moves its default route."""
+        """Report that a namespace's interfaces were reordered, but only if its default route changes."""
         if not isinstance(old, Namespace) or not isinstance(new, Namespace) or self._new is None:
             return []
         if list(old.interfaces) == list(new.interfaces) or old.interfaces.keys() != new.interfaces.keys():
@@ -231,10 +235,13 @@ _LISTS: Final[Mapping[str, tuple[str, Callable[[Any], str], Collection[str], str
     "routes": ("route", lambda route: str(route.to), {"to"}, ""),
     "forwards": ("port forward", _forward_name, {"protocol", "address", "port"}, "forwards/"),
 }
-"""Describes how a plan shows the items of the lists `routes` and `forwards`.
+"""This table defines how a plan displays routes and port forwards.
 
-Each tuple contains the kind of item, a function that names an item, the keys that the name already shows, and
-the path prefix for looking up the item's source location.
+Each entry contains:
+- A label, such as 'route'.
+- A function that returns the display name of a route or port forward.
+- The fields to omit, because the display name already contains them.
+- The prefix that is used to look up the line in the topology file.
 """
 
 
@@ -263,7 +270,7 @@ def _item_position(old_index: int | None, new_index: int | None) -> int:
 
 
 def _is_implied_vlan_link(link: Link) -> bool:
-    """Check whether the model added the link for a VLAN interface. A file does not contain such links."""
+    """Check whether a link was generated for a VLAN interface, rather than written by the user."""
     return link.kind == "vlan" and link == Link(ends=link.ends, kind="vlan")
 
 

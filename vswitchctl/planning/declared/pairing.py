@@ -15,10 +15,13 @@ Pair = tuple[int | None, int | None]
 """The index of an item in the old list and in the new list. An index is None if that list lacks the item."""
 
 MAX_EDITED_KEYS: Final = 2
-"""If two ACL rules differ in more keys than this limit, a plan shows a removal and an addition."""
+"""A plan shows an ACL rule as edited if at most this many of its fields have changed.
+
+If more fields have changed, the plan shows one removed rule and one added rule.
+"""
 
 MAX_EDIT_DISTANCE: Final = 10
-"""The search for the edited version of an old rule examines at most this many new rules."""
+"""To detect an edited ACL rule, each old rule is compared with at most this many new rules."""
 
 
 def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[Any], str]) -> list[Pair]:
@@ -28,7 +31,7 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     """
     old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
     changed: list[Pair] = []
-    # Most unchanged items are the same objects (topology/object_reuse.py), and comparing their ids is cheap.
+    # Match by id() first, which is fast and finds most unchanged items (see topology/object_reuse.py).
     identities: tuple[Callable[[Any], Hashable], ...] = (id, normalize_value, name_of)
     for identity in identities if old and new else ():
         pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})
@@ -41,12 +44,12 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
 
 
 def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator[Pair]:
-    """Yield the rules that were removed, added, edited or moved.
+    """Yield (old index, new index) for each ACL rule that was removed, added, edited or moved.
 
-    A rule that only has another number, because rules before it were added or removed, is not yielded.
+    A rule does not count as moved if it only shifts because earlier rules were added or removed.
     """
-    # Skipping the equal rules at both ends saves time. In addition, SequenceMatcher would not match rules
-    # that occur often in a long list.
+    # Skip the rules that are equal at the start and at the end of both lists, which saves time.
+    # SequenceMatcher alone would fail to match rules that occur often in a long list.
     old_middle, new_middle = _differing_middle(old, new)
     old_meanings = {index: normalize_value(old[index]) for index in old_middle}
     new_meanings = {index: normalize_value(new[index]) for index in new_middle}

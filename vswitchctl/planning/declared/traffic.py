@@ -1,7 +1,7 @@
-"""Summarize the traffic that a change allows or blocks, with its protocols and ports.
+"""Summarize the protocols and ports that a topology change newly allows or blocks.
 
-Every plan includes this summary. Large topologies are therefore skipped unless the caller requests an impact
-analysis.
+The summary must be fast, because it is part of every plan. For a large topology, the summary is computed only
+if the caller requests an impact analysis.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from vswitchctl.topology.queries.traffic_classes import Traffic
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400
-"""The traffic summary is skipped above this total number of ACL rules and their ports.
+"""A plan omits its traffic summary if the count of ACL rules plus their ports exceeds this limit.
 
-The time to classify the traffic grows quadratically with that number.
+The time to compute the summary grows quadratically with that count.
 """
 
 MAX_OTHER_ITEMS: Final = 2_000
-"""The traffic summary is skipped above this total number of other items in a topology.
+"""A plan omits its traffic summary if the topology contains more items than this limit.
 
-The total includes links, networks, addresses, group members, routes and NAT entries.
+The counted items include links, networks, addresses, group members, routes and NAT entries.
 """
 
 MAX_VERDICTS: Final = 20_000
-"""The traffic summary is skipped if it needs more reachability checks than this limit.
+"""A plan omits its traffic summary if the summary needs more reachability checks than this limit.
 
-Each pair of endpoint classes needs one check for each kind of traffic.
+Equivalent endpoints are grouped. One check covers one pair of groups and one kind of traffic.
 """
 
 OUTSIDE: Final = "outside"
@@ -132,9 +132,9 @@ def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iter
 
 
 def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
-    """Return the traffic that the ACLs allow on each path through NAT.
+    """Return the traffic that the ACLs allow between each endpoint and the outside through NAT.
 
-    The address of the next hop is used as the address of the outside peer.
+    The ACLs are evaluated as if the outside peer had the IP address of the router's next hop.
     """
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
@@ -143,8 +143,7 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # `find_nat_paths` tries only a few ports. The ACLs are removed for this call, because it would otherwise
-    # omit the paths that the ACLs allow only for other ports.
+    # Call `find_nat_paths` without ACLs, because it tries only a few ports and would miss some allowed paths.
     for way in find_nat_paths(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:

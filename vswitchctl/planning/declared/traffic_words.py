@@ -22,16 +22,19 @@ ALL_PORTS: Final[Span] = (0, PORT_MAX)
 
 
 def all_kinds_of_traffic(old: Topology, new: Topology) -> tuple[Traffic, ...]:
-    """Return the traffic classes that the ACL rules distinguish, plus classes for all other IP protocols."""
+    """Split all traffic into classes by the protocols and ports that the ACL rules match.
+
+    Each IP version gets one extra class for the protocols that no rule mentions.
+    """
     kinds = list_traffic_classes(old, new)
     versions = sorted({kind.version for kind in kinds} - {0})
     return (*kinds, *(Traffic(OTHER_PROTOCOLS, version, UNNAMED_PROTOCOL) for version in versions))
 
 
 def traffic_words(chosen: Collection[Traffic], kinds: Sequence[Traffic], versions: Collection[int]) -> str:
-    """Describe the `chosen` traffic, for example as 'icmp, tcp 80,443' or 'all traffic except tcp 5432'.
+    """Describe the `chosen` traffic, for example as 'icmp, tcp 80,443' or 'all traffic except tcp 22'.
 
-    The description names the IP version if it does not apply to all `versions`.
+    If the description differs between the IP versions, '(IPv4)' or '(IPv6)' is appended.
     """
     words = {
         version: _version_words([kind for kind in kinds if kind.version == version], chosen)

@@ -1,4 +1,4 @@
-"""Find the references of the form `NETWORK/DOMAIN` that do not match any VM yet."""
+"""Find the VM references (`NETWORK/DOMAIN`) in a topology file that do not match any VM yet."""
 
 from __future__ import annotations
 
@@ -20,20 +20,23 @@ from vswitchctl.topology.queries.vm_references import (
 from vswitchctl.topology.similar_names import nearest
 
 MIN_SIMILARITY: Final = 0.7
-"""The minimum similarity for suggesting a domain's name. 'wbe1' and 'web1' have a similarity of 0.75."""
+"""A VM name must be at least this similar to a mistyped name to be suggested as the correction.
+
+For example, 'wbe1' and 'web1' have a similarity of 0.75.
+"""
 
 MAX_SUGGESTIONS: Final = 50
-"""Only this many names get a suggestion, because each name is compared with all VMs."""
+"""At most this many unknown VM names get a spelling suggestion, since each search scans all VMs."""
 
 
 def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
-    """Yield the names that match no VM, each with the entities that use it."""
+    """Yield each VM reference that matches no VM, with the places where the topology uses it."""
     references = vm_references(stored.declared, stored.members)
     yield from _missing_nics(stored, references)
     unmatched = [reference for reference in references if reference.member is None]
     if not unmatched:
         return
-    # A VM that the file already names is never suggested, because the user probably means another VM.
+    # When suggesting a correction for a mistyped VM name, skip the VMs that the file already refers to.
     named = {(reference.network, reference.domain_name) for reference in references}
     candidates = defaultdict[str, list[str]](list)
     for network, domain_name in claimants(stored.members, stored.declared.hosts):
@@ -48,7 +51,7 @@ def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
 
 
 def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator[UnmatchedName]:
-    """Yield each `NETWORK/DOMAIN:MAC` whose VM exists but has no such NIC in the network."""
+    """Yield each reference `NETWORK/DOMAIN:MAC` that names an existing VM but a missing NIC."""
     joined = {reference.name: reference for reference in references if reference.member is not None}
     paths_by_text = defaultdict[str, list[str]](list)
     for path in dict.fromkeys(path for reference in joined.values() for path in reference.used_by):
@@ -62,7 +65,10 @@ def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator
 
 
 def _references_at(document: Topology, path: str) -> Sequence[str]:
-    """Return the endpoint references in the group, ACL rule or NAT entry at `path`, without port numbers."""
+    """Return the endpoints that a group, an ACL rule or a NAT entry names, without port numbers.
+
+    `path` locates the object in the topology, for example 'groups/web'.
+    """
     section, name, *place = path.split("/")
     if section == "groups":
         return document.groups[name].members
@@ -82,7 +88,11 @@ def _uses(stored: Stored, paths: Iterable[str]) -> tuple[NameUse, ...]:
 def _suggestion(
     stored: Stored, reference: VmReference, candidates: Mapping[str, Sequence[str]]
 ) -> str | None:
-    """Return a VM of the same name in another network of the tenant, or else a VM with a similar name."""
+    """Suggest the VM that the user probably meant by a reference that matches no VM.
+
+    The first choice is a VM with the same name in another network of the tenant. The second choice is a VM
+    with a similar name in the same network.
+    """
     networks = stored.declared.networks
     tenant = networks[reference.network].tenant
     for network, names in candidates.items():

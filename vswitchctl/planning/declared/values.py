@@ -30,10 +30,10 @@ UNORDERED_KEYS: Final = frozenset(
         "range", "reachable", "reserved", "routes", "subnets", "to",
     }
 )  # fmt: skip
-"""The order of the lists under these keys does not matter. Reordering any other list is a change."""
+"""When topologies are compared, the order of the list items under these YAML keys is ignored."""
 
 MAX_LIST_ITEMS: Final = 8
-"""If an unordered list is longer than this, a change shows only the items that are added and removed."""
+"""For an unordered list with more items than this limit, a plan shows only the changed items."""
 
 
 _NUMBER_OF: Final[Mapping[str, Callable[[str], int]]] = {

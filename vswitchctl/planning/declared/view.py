@@ -14,8 +14,8 @@ from vswitchctl.planning.declared.unmatched_names import unmatched_names
 def declared_plan(old: Stored | None, new: Stored | None, *, impact: bool = False) -> DeclaredPlan:
     """Compare the stored topology with the proposed topology.
 
-    `old` is None for the first apply, and `new` is None for a destroy. If `impact` is set, the affected
-    traffic is computed regardless of the topology's size.
+    `old` is None if the topology is being created. `new` is None if the topology is being deleted. For a
+    large topology, the effect on traffic is computed only if `impact` is true.
     """
     changes = declared_changes(_declaration(old), _declaration(new))
     unmatched = () if new is None else tuple(unmatched_names(new))

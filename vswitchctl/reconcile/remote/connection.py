@@ -27,7 +27,10 @@ QUERY_TIMEOUT = scaled(2.0)
 """A query waits at most this many seconds while another thread uses the remote switch."""
 
 LIMITS = Limits(turn=QUERY_TIMEOUT, silence=scaled(5.0), whole=scaled(120.0), octets=256 * 2**20)
-"""These limits allow for a reply with a million flows, which is 200 MB and takes about ten seconds."""
+"""The timeouts and the size limit for OpenFlow replies from a remote switch.
+
+The limits allow a dump of a million flows, which is 200 MB and takes about ten seconds.
+"""
 
 REMOTE_HANG_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
 """The loop of a remote switch counts as hanging after this many seconds without progress.
@@ -49,9 +52,10 @@ class SwitchConnections:
         directory: Path,
         openflow: Callable[..., OpenFlowDriver],
     ) -> None:
-        """Create the drivers and the reconcile loop for the remote switch `switch`.
+        """Create the drivers and the reconcile loop for a remote switch.
 
-        `openflow` creates the OpenFlow driver from the transports to the bridges and a change callback.
+        `openflow` is a factory for the OpenFlow driver. The factory receives the bridge connections and a
+        callback for changes.
         """
         self._transports = RemoteTransports(switch.sessions, directory)
         self._ports: NamedPorts | None = None

@@ -11,7 +11,7 @@ from vswitchctl.reconcile.passes import Outcome, Pass
 
 
 def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
-    """Merge a topology's outcome on a remote switch (`there`) into its outcome so far (`here`)."""
+    """Combine a topology's status on this host with its status on a remote switch."""
     if here is None:
         return there
     return Outcome(
@@ -26,9 +26,9 @@ def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
 
 
 def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
-    """Return the last reconcile pass of a remote switch, restricted to the declared bridges.
+    """Return a remote switch's last reconcile result, limited to the bridges that topologies declare.
 
-    If the switch has never replied, the desired bridges are taken from `declared`.
+    The bridges in `declared` are listed as desired even if the switch has never replied.
     """
     owned = {**declared, **last.desired.ovs.bridges}
     desired = replace(last.desired, ovs=OvsState(owned, last.desired.ovs.ports))
@@ -71,7 +71,7 @@ def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
 def merge_observed_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
     """Merge the observed bridges and ports of the host and its remote switches.
 
-    All other fields, such as the names in use, datapath types and foreign objects, describe only the host.
+    The remaining data, such as the supported datapath types, is taken from the host alone.
     """
     states = [here, *(remote_pass.ovs for remote_pass in passes if remote_pass.ovs is not None)]
     return replace(

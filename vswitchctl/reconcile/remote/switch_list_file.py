@@ -17,7 +17,10 @@ from vswitchctl.pki.private_file import write_private
 LOG = logging.getLogger(__name__)
 
 BridgesByTopology = dict[str, frozenset[Owner]]
-"""Maps each topology to its bridges on a remote switch, until the topology is fully removed there."""
+"""Maps each topology's name to its bridges on a remote switch.
+
+A deleted topology stays listed until its resources have been removed from the switch.
+"""
 
 
 class KnownSwitches:

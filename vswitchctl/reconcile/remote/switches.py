@@ -43,7 +43,7 @@ The exception is caught because data from a switch must never terminate the daem
 """
 
 STOP_TIMEOUT = scaled(5.0)
-"""When a loop is stopped, its running pass gets this many seconds before the thread is abandoned."""
+"""Stopping a remote switch's reconcile loop waits at most this many seconds for its thread to exit."""
 
 
 class NoKernel:
@@ -85,9 +85,9 @@ _EMPTY_KERNEL_STATE = ObservedNetlink(NetlinkState(), {}, {}, {})
 
 @dataclass(frozen=True, slots=True)
 class ReadOnlyIntentStore:
-    """A read-only intent store for the loop of a remote switch.
+    """Gives the reconcile loop of a remote switch read-only access to the stored topologies.
 
-    The store discards status reports, because the host's loop reports the status of the switch.
+    Status reports are discarded, because the managing host's own loop reports the status of the switch.
     """
 
     read: Callable[[], Intent]
@@ -129,9 +129,11 @@ The arguments are the switch's name, its settings, and the topologies that own r
 class _Remote:
     """The state of a remote switch that this host manages.
 
-    `parts` holds the topologies that currently use the switch. `of` maps each topology to its bridges on the
-    switch, and includes deleted topologies that still need cleanup. `since` maps each topology to the number
-    of the last pass that began before the topology changed. Results up to that pass are outdated.
+    - The field `parts` holds the topologies that currently use the switch.
+    - The field `of` lists each topology's bridges, including deleted topologies that still need cleanup.
+    - The field `since` holds the reconcile pass number at each topology's last change.
+
+    Only a pass with a higher number gives a current status for the topology.
     """
 
     connections: Connections
@@ -186,7 +188,7 @@ class RemoteSwitches(Watcher):
     # The host's reconcile loop calls the following methods.
 
     def follow(self, intent: Intent) -> None:
-        """Run a loop for each remote switch that this host manages or must still clean up."""
+        """Run a reconcile loop for each remote switch that this host manages or must still clean up."""
         wanted = self._managed_switches(intent)
         for place, (switch, bridges) in self._saved_switches.items():
             self._add_switch(place, switch, bridges)
@@ -206,7 +208,7 @@ class RemoteSwitches(Watcher):
                 remote.thread.start()
 
     def join(self, done: Pass, pass_changes: PassChanges) -> Pass:
-        """Merge the new results of the remote switches into the host's reconcile pass `done`."""
+        """Add the latest results from the remote switches to the result of this host's reconcile pass."""
         if not self._remotes:
             return done
         with self._lock:
@@ -277,9 +279,9 @@ class RemoteSwitches(Watcher):
         return list(self._remotes.values())
 
     def _managed_switches(self, intent: Intent) -> dict[str, tuple[RemoteSwitch, dict[str, Stored]]]:
-        """Return each remote switch that this host manages, with the topologies that use the switch.
+        """Map the name of each managed remote switch to its settings and the topologies that use it.
 
-        The result is keyed by switch name. Each switch lists the bridges of all its topologies.
+        If several topologies use one switch, their lists of bridges are merged.
         """
         self._known = {name: self._look(name, stored) for name, stored in intent.items()}
         managed: dict[str, tuple[RemoteSwitch, dict[str, Stored]]] = {}
@@ -349,14 +351,14 @@ class RemoteSwitches(Watcher):
     # The loops of the remote switches call the following methods in their own threads.
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Queue the changes of a remote switch, so that the host's next pass includes them."""
+        """Queue the changes made on a remote switch, so that the host's reconcile loop reports them."""
         if pass_changes.changes or pass_changes.flows or pass_changes.meters or pass_changes.flow_mods:
             with self._lock:
                 self._pass_changes.append(pass_changes)
         self.on_change()
 
     def hangs(self) -> None:
-        """Wake the host's loop, which reports the status of the switch."""
+        """Wake the host's reconcile loop, so that it reports that a remote switch's loop is stuck."""
         self.on_change()
 
 
@@ -378,10 +380,10 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     if last.stale:
         failures = dict.fromkeys(bridges, last.stale)
         return Outcome(generation, verified=False, failures=failures, pending={}, gone=stored is None)
-    # If the switch's loop has no outcome for the topology, nothing of the topology is left there.
+    # If the remote switch reports no status for the topology, the topology has been fully removed from it.
     return last.outcomes.get(name) or Outcome(generation, verified=True, failures={}, pending={}, gone=True)
 
 
 def _switch_inputs(topology: Topology) -> tuple[object, ...]:
-    """Return the fields of a topology on which the result of `remote_switches` depends."""
+    """Return the topology fields that determine its remote switches, for use as a cache key."""
     return topology.nodes, topology.hosts
