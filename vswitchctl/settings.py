@@ -46,10 +46,10 @@ def _intent_remote(data: dict[str, Any]) -> str:
 
 
 def _ovs_remote(data: dict[str, Any]) -> str:
-    """Return the default address of the switch's database.
+    """Return the default address of the Open vSwitch database.
 
-    A running private Open vSwitch is preferred, so that a system service that starts later does not replace
-    it.
+    If vswitchctl runs its own Open vSwitch instance, that instance is preferred to the system service.
+    Starting the system service later therefore does not change the address.
     """
     private = Path(data["run_dir"]) / "ovs" / "db.sock"
     system = Path(data["system_ovs_rundir"]) / "db.sock"
@@ -273,7 +273,7 @@ class Settings(BaseModel):
     )
 
     def __init__(self, **given: Any) -> None:
-        """Read the settings from the environment, ignoring empty variables. `given` overrides them."""
+        """Read the settings from non-empty environment variables. Keyword arguments override them."""
         names = {f"{PREFIX}{name}".lower(): name for name in type(self).model_fields}
         variables = {
             names[key.lower()]: text for key, text in os.environ.items() if text and key.lower() in names
@@ -292,22 +292,25 @@ class Settings(BaseModel):
 
     @property
     def api_addresses(self) -> tuple[str, ...]:
-        """The addresses in `api_listen`."""
+        """Return the TCP addresses on which the REST API listens."""
         return tuple(self.api_listen.split())
 
     @property
     def libvirts(self) -> tuple[str, ...]:
-        """The URIs in `libvirt_uris`."""
+        """Return the URIs of the libvirt daemons on this host."""
         return tuple(uri for uri in self.libvirt_uris.split() if uri != "none")
 
     @property
     def private_intent_remote(self) -> str:
-        """The intent database that `vswitchctl up` starts, unless intent_remote names another."""
+        """Return the address of the local topology database that `vswitchctl up` starts by default."""
         return f"{UNIX}{self.run_dir / 'intent.sock'}"
 
     @property
     def private_ovs_rundir(self) -> Path:
-        """Run directory of the Open vSwitch that `vswitchctl up` starts where the system runs none."""
+        """Return the run directory of vswitchctl's own Open vSwitch instance.
+
+        `vswitchctl up` starts this instance if the system's Open vSwitch service is not running.
+        """
         return self.run_dir / "ovs"
 
     @property
@@ -323,10 +326,10 @@ class Settings(BaseModel):
         return type(self)(**{name: getattr(self, name) for name in self.model_fields_set})
 
     def completed(self, environment: Mapping[str, str]) -> Self:
-        """Return a copy in which the environment of another process overrides the default values.
+        """Return a copy whose unset settings are filled in from another process's environment.
 
-        A variable that has its default value is ignored, so that the setting is still derived from the other
-        settings.
+        Environment variables that only repeat a default are ignored. A derived default, such as a socket path
+        in `run_dir`, therefore still follows the setting from which it is derived.
         """
         names = {f"{PREFIX}{name.upper()}": name for name in type(self).model_fields}
         given: dict[str, Any] = {
@@ -342,7 +345,10 @@ class Settings(BaseModel):
         return type(self)(**{**chosen, **{name: getattr(self, name) for name in self.model_fields_set}})
 
     def make_directories(self) -> None:
-        """Create run_dir and state_dir, mode 0700. Raises UserError, saying which cannot be used and why."""
+        """Create the run directory and the state directory with mode 0700.
+
+        Raise UserError with the reason if a directory cannot be used.
+        """
         longest = self.private_ovs_rundir / f"{'x' * IFNAME_MAX}.mgmt"
         if len(os.fsencode(longest)) > SOCKET_PATH_MAX:
             raise UserError(
@@ -357,7 +363,7 @@ class Settings(BaseModel):
 
 
 def make_private(path: Path) -> None:
-    """Create a directory, mode 0700; an existing one stays as it is. Raises UserError."""
+    """Create a directory with mode 0700 unless it exists. Raise UserError if the creation fails."""
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

@@ -1,4 +1,8 @@
-"""The read-only snapshot of a host, and the facts that background workers submit to the reconcile loop."""
+"""Define the data that the reconcile loop exchanges with other threads.
+
+The loop publishes a read-only `Snapshot` of its state. Background workers submit their observations to the
+loop, each under a `Fact` key.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +20,17 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, eq=False)
 class Fact(Generic[Value]):
-    """The key of a value that a background worker observes and that the reconcile loop needs.
+    """A key under which a background worker submits an observed value to the reconcile loop.
 
-    Only one worker may submit each fact. The worker must not modify a value after submitting it.
+    An example of a value is the set of conntrack zones with connections from another host. Only one worker
+    may use each key. The worker must not modify a value after submitting it.
     """
 
     description: str
     default: Value
 
     def value_in(self, facts: SubmittedFacts) -> Value:
-        """Return the submitted value of this fact, or its default."""
+        """Return the value that a background worker submitted under this key, or the default."""
         return cast(Value, facts.get(self, self.default))
 
 
@@ -40,21 +45,24 @@ class Snapshot:
     """The state of a host's reconcile loop at one moment. Any thread may keep and read a snapshot."""
 
     last_pass: Pass = field(default_factory=Pass)
-    """This field holds the last finished pass, which is marked as stale while the loop hangs."""
+    """The result of the last finished reconcile pass. The result counts as stale while the loop hangs."""
     step: PassStep = field(default_factory=PassStep)
     """This field shows the progress of the running reconcile pass."""
     facts: SubmittedFacts = field(default_factory=dict)
     failed_ports: frozenset[PortKey] = frozenset()
-    """These tunnels and uplinks were down in the last pass, excluding new ports that are starting up."""
+    """The tunnels and uplinks that were down in the last reconcile pass.
+
+    New ports that are still starting up are not included.
+    """
     zone_users: Mapping[int, int] = field(default_factory=dict)
     """This field maps each conntrack zone to the flow cookie of the interface that uses the zone."""
     dirty_bridges: int = 0
-    """This field counts the bridges whose flows must be read again."""
+    """The number of bridges whose OpenFlow flows must be read from the switch again."""
     hang: Activity | None = None
-    """This field holds the step in which the loop hangs, or None if the loop makes progress."""
+    """The step in which the reconcile loop is stuck, or None if the loop is making progress."""
 
     def fact(self, fact: Fact[Value]) -> Value:
-        """Return the last submitted value of a fact, or its default."""
+        """Return the last value that a background worker submitted for a key, or the key's default."""
         return fact.value_in(self.facts)
 
     def has_zone(self, zone: int, interface: Owner) -> bool:

@@ -26,16 +26,17 @@ class TapGuard(Watcher):
         self._plugged = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Restore the nftables table if the pass found TAP devices attached to Open vSwitch.
+        """After a reconcile pass, restore the nftables table that isolates TAP devices.
 
-        A stale pass restores nothing, because its list of TAP devices may be outdated.
+        The table is restored only if TAP devices are attached to Open vSwitch. If the result of the pass is
+        stale, nothing is restored, because the list of TAP devices may be outdated.
         """
         taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
         self._plugged = any(not tap.master for tap in taps.values())
         self.restore()
 
     def restore(self) -> None:
-        """Recreate the nftables table if it is missing and the last pass found attached TAP devices."""
+        """Recreate the nftables table if it is missing and TAP devices are attached to Open vSwitch."""
         if not self._plugged:
             return
         try:
@@ -45,8 +46,8 @@ class TapGuard(Watcher):
                     "While the daemon is stopped, this table isolates the TAP devices of VMs from "
                     "Linux bridges"
                 )
-        # The kernel may lack nftables support for bridges. Attaching the TAP device has already logged a
-        # warning about that.
+        # The kernel may lack nftables support for bridges.
+        # A warning about missing nftables support was already logged when the TAP device was attached.
         except OSError as error:
             LOG.debug(
                 (

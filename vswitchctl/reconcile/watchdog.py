@@ -1,7 +1,8 @@
-"""The lock of a reconcile loop, which notices when its holder hangs.
+"""Detect a hanging reconcile loop by watching the thread that holds the loop's lock.
 
-Passes and plans hold the lock, and report their progress. A holder hangs if it reports no progress for
-`HANG_TIMEOUT`. A long pass that keeps reporting progress does not hang.
+A thread holds the lock while it applies or previews changes, and reports its progress. The thread counts as
+hanging after `HANG_TIMEOUT` seconds without a report. Slow work does not count as a hang while the reports
+continue.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ LOG = logging.getLogger(__name__)
 HANG_TIMEOUT: Final = scaled(40.0)
 """The reconcile loop counts as hanging after this many seconds without progress.
 
-The value exceeds the timeout for a switch's reply, so that a silent switch causes a more specific error.
+Requests to the switch time out sooner. An unresponsive switch therefore causes a specific error instead of a
+report of a hang.
 """
 
 CHECK_INTERVAL: Final = 1.0
@@ -49,7 +51,7 @@ class Activity(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """Return the reason that is shown in a status if the thread hangs."""
+        """Return the status message that explains in which step the reconcile loop hangs."""
         return (
             "the daemon cannot apply changes, because the thread that applies them (the reconcile loop) "
             f"hangs (current step: {self.step})"
@@ -75,7 +77,7 @@ class WatchedLock:
     def acquire(self, timeout: float = -1, *, outlast_hang: bool = False) -> bool:
         """Acquire the lock, or return False after `timeout` seconds. A negative timeout sets no limit.
 
-        Raises Unreachable if the loop hangs, unless `outlast_hang` is set.
+        If the reconcile loop hangs, raise Unreachable. With `outlast_hang`, keep waiting instead.
         """
         deadline = inf if timeout < 0 else time.monotonic() + timeout
         wait = 0.0
@@ -98,10 +100,12 @@ class WatchedLock:
         self._lock.release()
 
     def progress(self, step: str = "", wait: float = 0.0) -> None:
-        """Record that the lock's holder, or a thread that works for the holder, has made progress.
+        """Restart the hang timer, because the work under the lock has made progress.
 
-        `step` describes the next step, and defaults to the previous description. `wait` is the number of
-        seconds that this step may take in addition to the timeout.
+        The thread that holds the lock and its worker threads call this method.
+
+        - `step` describes the next step. The default is the previous description.
+        - `wait` extends the timeout for the next step, in seconds.
         """
         holder = self._holder
         if holder is not None:
@@ -128,9 +132,9 @@ class WatchedLock:
 
 @contextmanager
 def watchdog(lock: WatchedLock, host: str, on_change: Callable[[str], None]) -> Iterator[None]:
-    """Check the lock in a thread, and log each hang once.
+    """Run a background thread that detects hangs of the reconcile loop and logs each hang once.
 
-    `on_change` is called with the reason when a hang begins, and with an empty text when the hang ends.
+    `on_change` is called with the reason when a hang begins, and with an empty string when the hang ends.
     """
     stopped = threading.Event()
 
@@ -162,7 +166,7 @@ def watchdog(lock: WatchedLock, host: str, on_change: Callable[[str], None]) -> 
 
 
 def _stacks(hang: Activity) -> str:
-    """Return the stack of the thread that hangs, and the stacks of the threads that a pass starts."""
+    """Return the stack traces of the hanging thread and of the reconcile loop's worker threads."""
     # sys._current_frames is a documented function, although its name begins with an underscore.
     frames = sys._current_frames()
     return "".join(

@@ -25,13 +25,15 @@ def _locate_caller() -> Place:
 
 
 class TopologyBuilder:
-    """A builder that collects the parts of a topology through chained method calls.
+    """Builds a topology through chained method calls that add networks, bridges, links and so on.
 
-    `build()` checks all parts and returns the same object that loading a topology file would return. Until
-    `document()` or `build()` is called, the builder checks only for duplicate names and undeclared nodes.
+    `build()` validates the topology and returns the same object that loading a topology file would return.
+    Until `document()` or `build()` is called, the builder checks only for duplicate names and undeclared
+    nodes.
 
-    The keyword arguments (`keys`) are the keys of the topology file, and accept the same values. Any mapping
-    or iterable can replace a YAML mapping or list. Every method that adds a part returns the builder.
+    The keyword arguments of the methods have the same names and values as the keys in a topology file. Any
+    mapping or iterable can replace a YAML mapping or list. Every method that adds an object returns the
+    builder.
     """
 
     def __init__(self, name: str, *, description: str = "") -> None:
@@ -217,9 +219,9 @@ def _to_plain_data(value: Any) -> Any:
 
 
 def _mark_nonempty_keys(keys: Mapping[str, Any], place: Place) -> MarkedDict:
-    """Return the keys whose values are neither None nor empty, marked with the source location `place`.
+    """Return the non-empty keyword arguments, annotated with a file and line for error messages.
 
-    The omitted keys get their default values later.
+    Arguments that are None or empty are left out, so that their defaults apply.
     """
     marked_keys = MarkedDict(place)
     for key, value in keys.items():

@@ -22,7 +22,7 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS, is_equal_in_order
 SECTIONS: Final = tuple(
     name for name, key in Topology.model_fields.items() if key.default_factory is dict or name == "links"
 )
-"""The top-level keys of a topology that contain a collection of entities, such as `networks` and `links`."""
+"""The top-level keys of a topology that hold a collection, such as `networks` and `links`."""
 
 SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
 """The keys of a topology that have a single value, such as `description`."""
@@ -30,21 +30,24 @@ SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*
 
 @dataclass(frozen=True, slots=True)
 class ChangeSet:
-    """The difference between two versions of a topology. The size depends only on what has changed."""
+    """The difference between two versions of a topology. Unchanged entries are not stored."""
 
     entities: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The added or replaced entities, by section and name. The value None removes the entity."""
+    """The added or replaced topology entries, such as {'networks': {'blue': network}}.
+
+    The value None deletes the entry.
+    """
 
     sources: Mapping[str, str] = field(default_factory=dict)
-    """The new source location ('file:line') for each entity path, such as 'acls/web/3'.
+    """Maps a topology entry, such as 'acls/web/3', to the 'file:line' that now declares the entry.
 
-    An empty string removes the stored location.
+    An empty string deletes the stored location.
     """
 
     order: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The new order of the entity names, for each section whose order changes.
+    """The entry names, in their new order, for each reordered topology section such as `nodes`.
 
-    In the other sections, existing entities keep their positions and new entities are appended.
+    If a section is not listed, its existing entries keep their positions and new entries are appended.
     """
 
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -52,21 +55,21 @@ class ChangeSet:
 
     @property
     def sections(self) -> set[str]:
-        """Return the names of the topology sections in which entities are changed or reordered."""
+        """Return the names of the changed or reordered topology sections, such as 'networks'."""
         return {*self.entities, *self.order}
 
     @property
     def is_policy_only(self) -> bool:
-        """Return whether the change affects only ACLs, groups and their source locations."""
+        """Return whether only ACLs and ACL groups change, including their positions in the file."""
         keys = {*self.sections, *self.settings, *(entity.partition("/")[0] for entity in self.sources)}
         return keys.issubset(POLICY_SECTIONS)
 
     def written(self, section: str) -> tuple[Any, ...]:
-        """Return the entities that the change adds to a section or replaces in that section."""
+        """Return the added or replaced entries of one topology section, such as 'networks'."""
         return tuple(entity for entity in self.entities.get(section, {}).values() if entity is not None)
 
     def applied(self, topology: Topology) -> Topology:
-        """Return the changed topology. All unchanged sections and entities remain the same objects."""
+        """Return a copy of the topology with the changes applied. Unchanged objects are shared."""
         update = dict(self.settings)
         for section in self.sections:
             entities = dict(named_entities(topology, section))
@@ -105,7 +108,7 @@ class ChangeSet:
 
     @classmethod
     def from_data(cls, data: Mapping[str, Any]) -> ChangeSet:
-        """Create a change set from the result of `to_data`.
+        """Create a change set from its JSON data.
 
         This method does not check that applying the change set results in a valid topology.
         """
@@ -130,9 +133,9 @@ def _adapter(key: str) -> TypeAdapter[Any]:
 
 
 def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
-    """Return the entities of a section by name.
+    """Return the entries of a topology section, such as 'nodes' or 'links', keyed by name.
 
-    The name of a link ends with a number that tells parallel links apart, as in 'br-a--br-b 0'.
+    The name of a link ends with a number that distinguishes parallel links, as in 'br-a--br-b 0'.
     """
     if section != "links":
         return cast("Mapping[str, Any]", getattr(topology, section))
@@ -194,7 +197,7 @@ def node_change_set(
 
 
 def _entity_paths(name: str, node: Node | None, links: Iterable[Link]) -> tuple[str, ...]:
-    """Return the paths of a node, of its interfaces and of its links."""
+    """Return the identifiers of a node and its interfaces and links, such as 'nodes/web'."""
     if not isinstance(node, EndpointNode):
         return ()
     return (
@@ -205,13 +208,13 @@ def _entity_paths(name: str, node: Node | None, links: Iterable[Link]) -> tuple[
 
 
 def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, str]:
-    """Return the new source location ('file:line') of each entity whose location has changed.
+    """Return the new 'file:line' of each topology entry whose position in the file has changed.
 
-    A removed location is returned as an empty string.
+    A deleted location is returned as an empty string.
     """
     if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
-        # The stored source locations have one map for each database table. An unchanged table has the same
-        # map object in both versions, so the comparison skips that map.
+        # The source locations are stored in one dictionary for each database table.
+        # An unchanged table has the same dictionary object in both versions, and needs no comparison.
         pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
         new, old = ChainMap(*(pair[0] for pair in pairs)), ChainMap(*(pair[1] for pair in pairs))
     new, old = flat_sources(new), flat_sources(old)

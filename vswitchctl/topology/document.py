@@ -12,17 +12,19 @@ from vswitchctl.model.topology import Topology
 Severity = Literal["error", "warning", "note"]
 """The severity of a validation message.
 
-`Document.findings` contains only errors and warnings. `notes.policy_notes` computes the notes separately.
+Loading a topology produces only errors and warnings. Informational notes are computed separately by
+`notes.policy_notes`.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """An error, warning or note about a topology document.
+    """An error, warning or note about a topology file.
 
-    `file` and `line` locate the problem. `line` is 0 if the input has no line numbers. `path` names the
-    affected key, such as 'nodes.web1.interfaces.eth0.ip', and is empty for the document as a whole. `message`
-    says what is wrong and why. `remedy` says how to correct the problem.
+    - `line` is 0 if the input has no line numbers.
+    - `path` names the affected key, such as 'nodes.web1.host'. An empty path means the whole file.
+    - `message` says what is wrong and why.
+    - `remedy` says how to correct the problem.
     """
 
     severity: Severity
@@ -43,10 +45,10 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A loaded topology together with its source locations, errors and warnings.
+    """The result of loading a topology file, including all errors and warnings.
 
-    `topology` is None if the document has an error. `sources` maps each entity path, such as 'nodes/web1', to
-    the 'file:line' of the entity's declaration.
+    `topology` is None if the file has an error. `sources` maps each entry, such as 'nodes/web1', to the
+    'file:line' that declares the entry.
     """
 
     topology: Topology | None

@@ -32,7 +32,7 @@ The IP address has no prefix length.
 NONE_TAKEN: Final[Taken] = MappingProxyType({})
 
 USUAL_ADDRESSES = 4
-"""Each interface may have this many addresses without counting toward MAX_FURTHER_ADDRESSES."""
+"""The number of automatic IP addresses per interface that are exempt from the assignment limit."""
 
 MAX_FURTHER_ADDRESSES = 10_000
 """The maximum number of addresses that `ip: auto` may assign in one change of the topology.
@@ -64,16 +64,16 @@ class NetworkAddresses:
                 self.hold(end, interface.ip)
 
     def hold(self, holder: object, addresses: Iterable[str]) -> None:
-        """Record that `holder` uses the addresses. An address that already has a holder keeps that holder."""
+        """Record that an interface (`holder`) uses the IP addresses. Skip addresses already in use."""
         for text in addresses:
             self._holders.setdefault(strip_prefix_length(text), holder)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
-        """Assign one address in each subnet to `holder`, and return the addresses.
+        """Assign one IP address in each subnet to an interface (`holder`), and return the addresses.
 
         The result looks like ('10.1.0.57/24', ...), and is empty if the network has no subnets. Addresses
-        that appear in the topology are not assigned. `kept` lists the previous addresses of the holder, which
-        are reused unless another holder has them. Raise Conflict if a subnet has no free address.
+        that appear in the topology are not assigned. The interface's previous addresses (`kept`) are reused
+        if they are still available. Raise Conflict if a subnet has no free address.
         """
         if self._pools is None:
             return ()
@@ -120,9 +120,9 @@ def with_chosen_addresses(
     An interface gets one address in each subnet in which it has no static address. The result is
     deterministic. Raise NoAddressLeft if the addresses cannot be assigned.
 
-    `former` is the stored topology, whose interfaces keep their addresses. `taken` lists additional addresses
-    that are in use. An interface keeps an address from `taken` if the MAC addresses match. If `only` names a
-    node, only the interfaces of that node get addresses.
+    - `former` is the previous version of the topology. Existing interfaces keep their addresses.
+    - `taken` lists additional IP addresses in use. Each is reserved for the MAC address that uses it.
+    - `only` limits the assignment to the node with that name.
     """
     interfaces = topology.endpoints() if _has_automatic_interface_cached(topology.nodes) else {}
     automatic = {
@@ -167,8 +167,7 @@ def with_chosen_addresses(
                 used[interface.network].add(strip_prefix_length(reused_address))
             else:
                 unassigned.append((end, interface, mac, pool))
-    # New addresses are assigned last, so that a new interface cannot get the address of an existing
-    # interface.
+    # New addresses are assigned last, so that a new interface cannot get an existing interface's address.
     for end, interface, mac, pool in unassigned:
         try:
             chosen[end][pool] = free_address = pool.free(mac, used[interface.network])
@@ -214,7 +213,7 @@ def _check_address_limit(
 
 
 def changed_addresses(topology: Topology, former: Topology | None) -> dict[str, tuple[str, ...]]:
-    """Return the new addresses of each `ip: auto` interface whose addresses differ from `former`."""
+    """Return the IP addresses of each `ip: auto` interface that is new or has been renumbered."""
     if not _has_automatic_interface_cached(topology.nodes) or (
         former is not None and former.nodes is topology.nodes
     ):
@@ -239,10 +238,10 @@ class _PreviousAddresses:
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
-        """Return the previous addresses of the interface, in order of preference.
+        """Return the IP addresses that the interface had before, in order of preference for reuse.
 
-        After a rollback or an export from another database, the new topology already contains assigned
-        addresses. Such addresses are preferred to the addresses in the stored topology.
+        Addresses that the new topology already contains come first. They exist after a rollback, or if the
+        topology was exported from another database. The addresses in the stored topology come second.
         """
         supplied_addresses = interface.chosen or ()
         if self._former is None:

@@ -24,9 +24,9 @@ SLAAC_LENGTH = 64
 """SLAAC works only in a /64, because interface identifiers have 64 bits (RFC 4291 section 2.5.1)."""
 
 NO_ADDRESS_LEFT = "no address is left"
-"""The error message for an exhausted address pool begins with these words.
+"""The first words of the error message for an exhausted address pool.
 
-A host stores the message as the reason why the host refused a NIC.
+If a host rejects a NIC for lack of an IP address, the host stores this error message as the reason.
 """
 
 
@@ -67,7 +67,7 @@ class NamedAddresses:
                 self._spans[name] += (Span.of(address) for address in servers if address is not None)
 
     def in_network(self, name: str, subnets: Iterable[Span]) -> Iterator[Span]:
-        """Yield the addresses that `ip: auto` must avoid only in the network `name`."""
+        """Yield the address ranges that `ip: auto` must avoid in one network, such as next hops."""
         yield from self._spans.get(name, ())
         for subnet in subnets if name in self._next_hops else ():
             numbers = self._next_hops[name][subnet.version]
@@ -110,8 +110,7 @@ class NetworkPools:
         holes = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
         for position, subnet_span in enumerate(subnets):
-            # An interface's `allowed` list may contain the whole subnet. Such an entry does not remove any
-            # address from the pool.
+            # Port security may allow an interface to use a whole subnet, which must not empty the pool.
             excluded = [
                 *blocked.overlapping(subnet_span),
                 *(span for span in holes[position] if span != subnet_span),
@@ -154,9 +153,10 @@ class SubnetPool:
     def __init__(
         self, network: str, subnet: AnyNetwork, free: AddressSequence, blocked: SpanSet, *, has_range: bool
     ) -> None:
-        """Create the pool.
+        """Create the address pool of one subnet.
 
-        `blocked` lists addresses that an interface must give up even if they were assigned earlier.
+        `blocked` lists addresses that no interface may keep from an earlier assignment, such as the gateway
+        address.
         """
         self._name, self._subnet, self._has_range = network, subnet, has_range
         self._free, self._blocked = free, blocked
@@ -175,7 +175,7 @@ class SubnetPool:
         return self._free.without(used).size
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """Return an existing address that the interface can keep, or '' if there is no such address.
+        """Return the interface's SLAAC address or previous address if available, or '' otherwise.
 
         If the subnet uses SLAAC, the SLAAC address of `mac` is tried first. `kept` lists the previous
         addresses of the interface in this subnet.

@@ -75,10 +75,10 @@ def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
 
 
 class AddressSequence:
-    """Gives access by index to the addresses in a sorted list of disjoint ranges.
+    """Presents sorted, disjoint ranges of IP addresses as one sequence, indexed from 0.
 
-    The first address has the index 0. The addresses in the sorted list `skipped` are left out. That list is
-    only searched and never copied, so all networks can share one long list.
+    `skipped` is a sorted list of addresses to leave out. `skipped` is never copied, so all networks can share
+    one long list.
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
@@ -92,7 +92,7 @@ class AddressSequence:
         return AddressSequence(without(self._spans, holes), self._skipped)
 
     def _skipped_in(self, span: Span) -> range:
-        """Return the indexes of the skipped addresses that are in the span."""
+        """Find the excluded addresses within a range, and return their indexes in the exclusion list."""
         return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))
 
     def __getitem__(self, position: int) -> int:

@@ -33,5 +33,5 @@ class SubnetIndex:
 
 @lru_cache(maxsize=4096)
 def index_subnets(subnets: tuple[str, ...]) -> SubnetIndex:
-    """Return the cached index of the `subnets` of a network."""
+    """Return a cached lookup table that finds which of the subnets contains an IP address."""
     return SubnetIndex(map(ip_network, subnets))

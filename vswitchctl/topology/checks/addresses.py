@@ -40,9 +40,9 @@ def _network(text: str) -> AnyNetwork:
 
 
 def _addresses(placed: PlacedInterface) -> Iterator[tuple[AnyInterface, Path]]:
-    """Yield each IP address of an interface together with the address's path in the document.
+    """Yield each IP address of an interface with the address's YAML key path, for error messages.
 
-    The path ends with a list index only if the interface has several addresses.
+    The key path ends with a list index only if the interface has several addresses.
     """
     several = len(placed.interface.ip) > 1
     for number, text in enumerate(placed.interface.ip):
@@ -99,7 +99,7 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
         subnets = _subnets(subject, placed)
         for (address, path), text in zip(_addresses(placed), placed.interface.ip, strict=True):
             ip = address.ip
-            # The model normalizes IP addresses, so equal addresses have equal strings.
+            # IP addresses are normalized when the topology is loaded, so they can be compared as strings.
             key = (name, text.partition("/")[0])
             if key in seen:
                 message = f"address {ip} is already used by endpoint '{seen[key]}' in network '{key[0]}'"
@@ -125,7 +125,8 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
     """Return whether a fast test proves that all addresses are valid host addresses in the subnets.
 
     Each address must lie strictly between the first and the last address of a subnet, and must have the
-    prefix length of that subnet. Only the subnets that `_parse_ordinary_subnets` returns are considered.
+    prefix length of that subnet. No address passes if the subnets overlap, or if they contain unspecified,
+    loopback or multicast addresses.
     """
     ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
@@ -289,8 +290,7 @@ def routes(subject: Subject) -> Iterator[Issue]:
 def _check_namespace_routes(name: str, node: Namespace, gateways: Collection[str]) -> Iterator[Issue]:
     """Check that the routes of a namespace have unique destinations and usable next hops.
 
-    `gateways` contains the gateways that are directly reachable although they are outside the prefixes of the
-    namespace's addresses.
+    A next hop must be in a connected subnet of the namespace, or in the list of on-link `gateways`.
     """
     addresses = [
         ipaddress.ip_interface(text) for interface in node.interfaces.values() for text in interface.ip

@@ -14,7 +14,7 @@ from vswitchctl.topology.similar_names import list_some
 
 
 def check_ranges(subject: Subject) -> Iterator[Issue]:
-    """Check that the addresses under a network's keys `range` and `reserved` are in its subnets."""
+    """Check that a network's assignable and reserved IP ranges lie inside the network's subnets."""
     for name, network in subject.topology.networks.items():
         for key, texts in (("range", network.range), ("reserved", network.reserved)):
             for text in texts:
@@ -42,10 +42,10 @@ def check_subnet_available(subject: Subject) -> Iterator[Issue]:
 
 
 def physical_networks(topology: Topology) -> set[str]:
-    """Return the networks that probably contain physical devices which the topology does not declare.
+    """Return the networks that are probably shared with undeclared devices on a physical LAN.
 
-    A tagged VLAN is left out if its gateway is a router of the topology. Such a VLAN is assumed to connect
-    only the hosts.
+    A tagged VLAN does not count if a virtual router of the topology is its gateway. That VLAN is assumed to
+    connect only the hypervisor hosts.
     """
     names, routed = set[str](), router_of(topology)
     for node in topology.nodes.values():
@@ -83,10 +83,10 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
 
 
 def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Iterator[Issue]:
-    """Report each declared address that is already assigned automatically to another interface.
+    """Report each static IP address that `ip: auto` has already assigned to a different interface.
 
-    `known` is the stored version of the topology. An address is accepted if the network now lists it under
-    `reserved`, because the other interface then gets a new address.
+    `known` is the stored version of the topology. An address in the network's `reserved` list is not
+    reported, because the `ip: auto` interface then gets a new address.
     """
     holders = {
         (interface.network, strip_prefix_length(text)): end

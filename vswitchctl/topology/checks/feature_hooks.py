@@ -1,4 +1,7 @@
-"""The interface through which a feature validates topologies. See `vswitchctl/feature.py`."""
+"""Define the hooks through which a feature, such as NAT, adds checks to topology validation.
+
+`vswitchctl/feature.py` describes features in general.
+"""
 
 from __future__ import annotations
 
@@ -20,27 +23,29 @@ A check must not assume that the topology has passed the other checks.
 FindNotes = Callable[[Topology, Mapping[str, str]], Iterator[Finding]]
 """The type of a function that yields informational notes about a valid topology.
 
-The function receives the topology and the source lines of its entities, and must have no side effects.
+The function receives the topology and the 'file:line' of each declaration. The function must have no side
+effects.
 """
 
 
 @dataclass(frozen=True, kw_only=True)
 class CheckHooks(Hooks):
-    """The checks of one feature.
+    """The validation checks that one feature, such as NAT, runs on a topology.
 
-    A check that is listed here applies to whole files and to changes of a single ACL, group or node. The
-    results are sorted by line, so a check must not depend on the order of the checks.
+    The checks apply both to whole files and to changes of a single ACL, group or node. Each check must work
+    regardless of the order in which the checks run. The results are sorted by line number.
     """
 
     module: ClassVar[str] = "checks"
 
     layout: tuple[Check, ...] = ()
-    """Checks that read no ACL and no group. They are skipped if only ACLs and groups change."""
+    """Checks that do not read ACLs or ACL groups. They are skipped if only ACLs or groups change."""
 
     policy: tuple[Check, ...] = ()
-    """Checks that read ACLs or groups.
+    """Validation checks that read ACLs or ACL groups.
 
-    Iterate over `Subject.acls` and `Subject.groups`, so that a small change is checked quickly.
+    These checks should iterate over `Subject.acls` and `Subject.groups`. After a small change, those
+    properties contain only the affected entries, which keeps validation fast.
     """
 
     tightened: tuple[Check, ...] = ()

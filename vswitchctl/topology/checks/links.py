@@ -1,7 +1,7 @@
 """Check the links of a topology.
 
-Both ends of a link must exist, and the link's kind must suit the two nodes. The checks also report duplicate
-links and missing links.
+The two nodes of a link must exist, and must support the kind of link, such as veth or patch. The checks also
+report duplicate links and missing links.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ def _check_uplink_link(wired: WiredLink) -> Iterator[Issue]:
 
 
 def _check_vm_link(wired: WiredLink) -> Iterator[Issue]:
-    """Check that a link to a VM sets no `kind`, because a VM always uses a TAP device from libvirt."""
+    """Check that a link to a VM specifies no link type, because a VM always uses a TAP device."""
     if wired.link.kind != "auto":
         message = (
             f"a link to a VM cannot have 'kind: {wired.link.kind}', because a VM is connected through its "
@@ -149,7 +149,7 @@ def _check_patch_link(wired: WiredLink) -> Iterator[Issue]:
 
 
 def check_duplicate_links(subject: Subject) -> Iterator[Issue]:
-    """Report duplicate links. Two links are duplicates if they connect the same pair of ends."""
+    """Report duplicate links, which connect the same two nodes or interfaces as an earlier link."""
     seen: set[str] = set()
     for wired in subject.wired:
         name = link_name(wired.link)
@@ -220,9 +220,10 @@ def check_missing_links(subject: Subject) -> Iterator[Issue]:
 
 
 def check_linux_bridge_networks(subject: Subject) -> Iterator[Issue]:
-    """Check that the endpoints and Linux bridges that are linked to a Linux bridge share its network.
+    """Check that a Linux bridge and its neighbors are in the same network.
 
-    A Linux bridge of a topology does not handle VLAN tags, so it can carry only one network.
+    vswitchctl does not use VLAN tags on a Linux bridge, so the bridge can carry only one network. The
+    neighbors that are checked are VMs, namespaces and Linux bridges.
     """
     for wired in subject.wired:
         for end, node, peer in wired.nodes:

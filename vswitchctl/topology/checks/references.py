@@ -34,9 +34,9 @@ def check_networks_exist(subject: Subject) -> Iterator[Issue]:
 
 
 def _has_same_networks_as_lan(subject: Subject, node: Uplink | Lan) -> bool:
-    """Return whether the node is an uplink with the same `network` and `trunk` as its LAN node.
+    """Return whether an uplink declares the same networks and VLAN tags as its physical LAN.
 
-    An error in these keys is then reported only for the LAN, not again for each uplink.
+    An unknown network is then reported once for the LAN, instead of once for each uplink.
     """
     lan = subject.topology.nodes.get(node.lan or "") if isinstance(node, Uplink) else None
     return isinstance(lan, Lan) and (lan.network, lan.trunk) == (node.network, node.trunk)
@@ -119,7 +119,7 @@ def check_uplink_networks(subject: Subject) -> Iterator[Issue]:
 
 
 def check_expectations(subject: Subject) -> Iterator[Issue]:
-    """Check that each endpoint under `expect.reachable` exists and is listed in only one group."""
+    """Check that each endpoint in the expected reachability groups exists and is listed only once."""
     expect = subject.topology.expect
     if expect is None:
         return
@@ -199,7 +199,10 @@ def _check_group_connected(subject: Subject, group: tuple[str, ...], path: Path)
 
 
 def check_endpoints_exist(subject: Subject) -> Iterator[Issue]:
-    """Check that each key with the model option `refers_to_endpoint` names an existing node or interface."""
+    """Check that every reference to an endpoint names an existing node or interface.
+
+    The data model marks the keys that hold these references with the option `refers_to_endpoint`.
+    """
     for path, end in endpoint_references(subject.topology):
         node = split_end(end)[0]
         if node not in subject.topology.nodes:

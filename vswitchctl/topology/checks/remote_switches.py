@@ -165,7 +165,7 @@ def check_remote_tunnels(subject: Subject) -> Iterator[Issue]:
 
 
 def _find_remote_bridges(subject: Subject) -> Iterator[tuple[str, Bridge]]:
-    """Yield the name and node of each bridge that sets a key which is meant for remote switches."""
+    """Yield the name and definition of each bridge with a remote-switch setting such as `ovsdb`."""
     for name, node in subject.topology.nodes.items():
         if isinstance(node, Bridge) and (node.switch or node.address or node.unprotected):
             yield name, node

@@ -19,8 +19,8 @@ def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
         interface = placed.interface
         if interface.mac or isinstance(placed.node, Vm):
             mac = topology.endpoint_mac(placed.end)
-            # Check only the MAC addresses that vswitchctl generates. `features/routing/checks.py` reports an
-            # interface that has the declared MAC address of a next hop.
+            # Report only conflicts with the MAC addresses that vswitchctl generates.
+            # Conflicts with the MAC address of a next hop are reported by `features/routing/checks.py`.
             use = reserved.derived_use(interface.network, mac)
             if use is not None:
                 yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
@@ -41,10 +41,10 @@ def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
 def _check_allowed_pairs(
     reserved: ReservedMacs, network: str, pairs: Sequence[AllowedPair], path: Path
 ) -> Iterator[Issue]:
-    """Report the reserved MAC addresses in the `allowed` list of an interface or a port group.
+    """Report reserved MAC addresses in the port security allow list of an interface or port group.
 
-    The list may contain the MAC address of a next hop if the list also contains the IP address of that next
-    hop. The interface then shares a virtual IP (VRRP) with a router behind the uplink.
+    The MAC address of a next hop is permitted if the list includes the next hop's IP address too. This
+    exception lets an interface share a virtual IP (VRRP) with an external router.
     """
     for number, pair in enumerate(pairs):
         if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:

@@ -1,4 +1,8 @@
-"""Define the input of every check (`Subject`, a topology with indexes) and the output (`Issue`)."""
+"""Define the input and output types of the topology validation checks.
+
+Each check receives a `Subject`, which is a topology with lookup tables. The check yields an `Issue` for each
+error or warning.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,10 @@ class Issue(NamedTuple):
 
 
 class WiredLink(NamedTuple):
-    """A link whose two ends both exist. `number` is the link's index in `Topology.links`."""
+    """A link together with the two nodes that it connects.
+
+    `number` is the link's index in the topology's list of links.
+    """
 
     number: int
     link: Link
@@ -65,13 +72,16 @@ class WiredLink(NamedTuple):
 
     @property
     def nodes(self) -> tuple[tuple[str, Node, str], tuple[str, Node, str]]:
-        """Return a tuple (end, node of that end, opposite end) for each of the link's two ends."""
+        """Return a tuple (local name, local node, peer name) for each side of the link."""
         first, second = self.link.ends
         return (first, self.a, second), (second, self.b, first)
 
 
 class PlacedInterface(NamedTuple):
-    """An interface together with its node, its 'node:interface' name and its path in the document."""
+    """An interface of a VM or namespace, with the name and location that error messages need.
+
+    `end` is the full name, such as 'web1:eth0'. `path` is the interface's key path in the topology file.
+    """
 
     end: str
     path: Path
@@ -109,13 +119,13 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
 
 @dataclass
 class Subject:
-    """The topology that the checks examine, with indexes that the checks share.
+    """The topology that is being validated, with lookup tables that all checks share.
 
-    `broken` lists the entities that were left out of the topology because they are malformed. The checks
-    never report these entities as unknown.
+    `broken` lists the entries that were dropped because they are malformed, such as 'nodes/web1'. A reference
+    to a dropped entry does not cause a second error.
 
-    `changed_policy` is set if only ACLs and groups of a valid topology have changed. The set contains the
-    section and the name of each added, changed or removed entity.
+    `changed_policy` lists the added, changed or deleted ACLs and groups, such as ('acls', 'web'). This field
+    is set only if the rest of the topology is valid and unchanged.
     """
 
     topology: Topology
@@ -127,7 +137,7 @@ class Subject:
         return f"{section}/{name}" in self.broken or f"{section}/*" in self.broken
 
     def lacks(self, section: str) -> bool:
-        """Return whether a malformed entity was left out of the given section of the topology."""
+        """Return whether a malformed entry was dropped from a topology section, such as 'nodes'."""
         return any(entity.startswith(f"{section}/") for entity in self.broken)
 
     def suggestion(self, name: str, known: Collection[str], introduction: str) -> str:
@@ -150,7 +160,10 @@ class Subject:
 
     @cached_property
     def groups(self) -> Mapping[str, Group]:
-        """Return the groups to check: all groups, or only the changed groups if `changed_policy` is set."""
+        """Return the ACL groups that need validation.
+
+        If a change affects only ACLs and groups, return only the changed groups.
+        """
         groups, changed = self.topology.groups, self.changed_policy
         if changed is None:
             return groups
@@ -158,9 +171,10 @@ class Subject:
 
     @cached_property
     def acls(self) -> Mapping[str, tuple[Rule, ...]]:
-        """Return the ACLs to check.
+        """Return the ACLs that need validation.
 
-        If `changed_policy` is set, return only the changed ACLs and the ACLs that refer to a changed group.
+        If a change affects only ACLs and groups, return only the changed ACLs and the ACLs that refer to a
+        changed group.
         """
         if self.changed_policy is None:
             return self.topology.acls
@@ -178,7 +192,7 @@ class Subject:
 
     @cached_property
     def wired(self) -> tuple[WiredLink, ...]:
-        """Return the links whose two ends both exist in the topology."""
+        """Return the topology's links, except for links that refer to an unknown node or interface."""
         wired = []
         for number, link in enumerate(self.topology.links):
             a, b = (self.node_of(end) for end in link.ends)
@@ -216,9 +230,9 @@ class Subject:
 
     @cached_property
     def allowed(self) -> Mapping[tuple[str, AnyAddress], Sequence[str]]:
-        """Map (network, address) to the endpoints and port groups that list the address under `allowed`.
+        """Map (network, IP address) to the endpoints and port groups whose allow list has the address.
 
-        The mapping contains only single addresses, not subnets.
+        The allow list is the port security key `allowed`. Entries for whole subnets are ignored.
         """
         users = [
             (placed.end, placed.interface.network, placed.interface.allowed) for placed in self.interfaces
@@ -236,7 +250,7 @@ class Subject:
 
     @cached_property
     def macs(self) -> Mapping[tuple[str, str], str]:
-        """Map each pair (network, MAC address) to the last endpoint that has the address."""
+        """Map (network, MAC address) to the endpoint with that address. The last duplicate wins."""
         return {
             (placed.interface.network, self.topology.endpoint_mac(placed.end)): placed.end
             for placed in self.interfaces
@@ -254,7 +268,7 @@ class Subject:
 
     @cached_property
     def behind_linux_bridges(self) -> tuple[tuple[str, str], ...]:
-        """Return a pair (linked node or interface, Linux bridge) for every link to a Linux bridge."""
+        """Return a pair (neighbor name, bridge name) for every link to a Linux bridge."""
         if LinuxBridge not in set(map(type, self.topology.nodes.values())):
             return ()
         return tuple(
@@ -265,9 +279,9 @@ class Subject:
         )
 
     def node_of(self, end: str) -> Node | None:
-        """Return the node that a link end ('node' or 'node:interface') refers to.
+        """Return the node for a reference of the form 'node' or 'node:interface'.
 
-        Return None if the link end is malformed or does not exist.
+        Return None if the reference is malformed, or if the node or interface does not exist.
         """
         name, interface = split_end(end)
         node = self.topology.nodes.get(name)

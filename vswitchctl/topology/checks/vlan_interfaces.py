@@ -72,9 +72,9 @@ def check_no_separate_links(subject: Subject) -> Iterator[Issue]:
 
 
 def check_trunks(subject: Subject) -> Iterator[Issue]:
-    """Check that an interface with `trunk: all` has a declared VLAN tag for each network of its tenant.
+    """Check that a trunk interface (`trunk: all`) has a VLAN tag for each network of its tenant.
 
-    The interface's own network needs no tag. A VLAN interface of a VM cannot be a trunk.
+    The trunk's native network needs no tag. A VLAN interface of a VM cannot be a trunk.
     """
     for placed in subject.interfaces:
         if placed.interface.trunk is None:

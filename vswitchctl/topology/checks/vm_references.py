@@ -14,7 +14,10 @@ from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.vm_references import VmName, named_ends
 
 MAX_DOMAIN_NAME = 255
-"""The maximum length of a libvirt domain name, as in `model.document.value_types.DomainName`."""
+"""The maximum length of the name of a VM (libvirt domain).
+
+The type `DomainName` in `model.document.value_types` has the same limit.
+"""
 
 
 def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Issue]:
@@ -36,7 +39,10 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
 
 
 def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
-    """Warn if a reference seems to end in a port number. Only a port forward accepts a port number."""
+    """Warn if a VM reference seems to end in a port number, as in 'web/vm1:80'.
+
+    A port number is valid only in the target of a port forward.
+    """
     domain, colon, port = name.domain_name.rpartition(":")
     if colon and port.isdecimal():
         message = (
@@ -93,7 +99,10 @@ def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
 
 
 def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collection[str]) -> Issue:
-    """Return the error for an unknown endpoint. `networks` lists the networks that the endpoint may be in."""
+    """Return the error for an unknown endpoint name, with a suggested correction.
+
+    If the suggestion includes an example, the example preferably uses one of the given networks.
+    """
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node, in_libvirt = text.partition(":")[0], libvirt_names(subject.topology)
     if in_libvirt and node not in subject.topology.nodes:

@@ -23,10 +23,12 @@ def check_unique_nics(subject: Subject) -> Iterator[Issue]:
 
 
 def keys(subject: Subject) -> Iterator[Issue]:
-    """Check that VM interfaces set neither 'mac' nor 'mtu', and that only VM interfaces set 'bypass'.
+    """Check the interface settings that are forbidden for VMs or reserved for VMs.
 
-    The name of a VM's interface is already its MAC address, and the domain XML sets the MTU. A VLAN interface
-    may set 'mac', because the VM can give that interface a different MAC address.
+    - A VM's NIC must not set 'mac', because the NIC's name is already its MAC address.
+    - A VM's VLAN interface may set 'mac', because its MAC address can differ from the NIC's.
+    - A VM's interface must not set 'mtu', because the libvirt domain XML sets the MTU.
+    - Only a VM's interface may set 'bypass', which permits NIC types such as PCI passthrough.
     """
     for placed in subject.interfaces:
         if not isinstance(placed.node, Vm):

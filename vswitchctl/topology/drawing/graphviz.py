@@ -121,7 +121,7 @@ def _quoted(text: str) -> str:
 
 
 def _tint(colour: str, share: float = 0.12) -> str:
-    """Return a paler colour by mixing `colour` with white. `share` is the fraction of `colour`."""
+    """Return a paler colour by mixing with white. A `share` of 0.12 means 12% colour and 88% white."""
     channels = (int(colour[offset : offset + 2], 16) for offset in (1, 3, 5))
     return "#" + "".join(f"{round(255 + (channel - 255) * share):02X}" for channel in channels)
 

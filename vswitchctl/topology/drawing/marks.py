@@ -62,7 +62,7 @@ STATUS_MARKS: Final[Mapping[str, str]] = {
 }
 
 Status = Mapping[str, str]
-"""Maps each part of a topology to its status, such as 'in-sync' or 'failed'.
+"""Maps each object in a drawing to its status, such as 'in-sync' or 'failed'.
 
 The keys look like 'nodes/br-a', 'interfaces/web1:eth0' or 'links/br-a--br-b'.
 """
@@ -78,10 +78,7 @@ class Attached(NamedTuple):
 
 @dataclass(frozen=True)
 class Drawing:
-    """Provides the colours, switches and links that are needed to draw a topology.
-
-    `status` holds the known statuses of the topology's nodes, interfaces and other parts.
-    """
+    """Provides the colours, switches, links and statuses that are needed to draw a topology."""
 
     topology: Topology
     status: Status
@@ -141,7 +138,7 @@ class Drawing:
         return frozenset(link_name(link) for link in self.trunks() if frozenset(link.ends) not in cut_edges)
 
     def of(self, entity: str) -> str:
-        """Return the status of an entity such as 'nodes/br-a', or '' if the status is unknown."""
+        """Return the status of a drawn object such as 'nodes/br-a', or '' if the status is unknown."""
         return self.status.get(entity, "")
 
 

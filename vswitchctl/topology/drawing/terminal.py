@@ -27,7 +27,8 @@ For each endpoint, the drawing shows the worst status among the node, the interf
 def to_rich(topology: Topology, status: Status | None = None) -> Group:
     """Return a drawing of the topology that `rich.print` can display.
 
-    Each tenant has its own colour. `status` gives the status to show next to each part of the topology.
+    Each tenant has its own colour. `status` supplies labels such as 'in-sync', which appear next to the drawn
+    objects.
     """
     drawing = Drawing(topology, status or {})
     parts: list[RenderableType] = [_title(drawing)]

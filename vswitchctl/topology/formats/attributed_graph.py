@@ -12,9 +12,9 @@ from vswitchctl.topology.loading.marked_data import (
 
 
 class TextWithLine(str):
-    """A string that remembers its position in a file.
+    """A string that remembers on which line of a file it begins, for use in error messages.
 
-    `line` is the line on which the string begins. The string has the same line breaks as the file.
+    The string preserves the line breaks of the file.
     """
 
     __slots__ = ("line",)
@@ -50,8 +50,8 @@ class Hyperedge(NamedTuple):
 class AttributedGraph:
     """A parsed graph, with the attributes of the graph itself, of each vertex and of each edge.
 
-    `vertices` is indexed by vertex ID. `boxes` holds the group boxes, which only surround other vertices in a
-    drawing and are not nodes of the topology.
+    `vertices` is indexed by vertex ID. `boxes` holds the frames that visually group vertices in a drawing.
+    These frames do not become nodes of the topology.
     """
 
     attributes: MarkedDict

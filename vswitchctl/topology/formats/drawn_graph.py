@@ -32,7 +32,7 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
     """Copy the default attributes of a GraphML file to the nodes and edges that lack them.
 
     networkx stores the defaults as attributes of the graph (see its readwrite/graphml.py). If the copies
-    would exceed a size limit, add an error to `source` and return False.
+    would exceed a size limit, report an error and return False.
     """
     receivers = {
         "node_default": list(graph.vertices.values()),
@@ -53,7 +53,7 @@ def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
 
 
 def is_foreign(graph: AttributedGraph, source: Source) -> bool:
-    """Return True, and add one error to `source`, if the graph is not a vswitchctl topology."""
+    """Report an error and return True if the graph does not describe a vswitchctl topology."""
     if graph.hyperedges:
         line, what = graph.hyperedges[0].attributes.place.line, "<hyperedge> elements are not supported"
         source.error(
@@ -64,7 +64,7 @@ def is_foreign(graph: AttributedGraph, source: Source) -> bool:
         )
         return True
     kinds = {str(attributes.get("kind", "")) for attributes in graph.vertices.values()}
-    # A misspelt node kind passes this check, because model validation reports the typo later.
+    # Tolerate a misspelt node kind such as 'brigde', because validation reports the typo later.
     if kinds and not any(nearest(kind, NODE_KINDS, _MIN_TYPO_SIMILARITY) for kind in kinds if kind):
         line = next(iter(graph.vertices.places.values())).line
         message = "the graph is not a vswitchctl topology, because no node has a valid 'kind' attribute"

@@ -9,16 +9,16 @@ from typing import Any
 from vswitchctl.topology.loading.marked_data import MAX_BYTES, MAX_NODES
 
 MAX_REPEATED_BYTES = MAX_BYTES
-"""The maximum total size of the text that YAML aliases or default attributes may repeat.
+"""The maximum number of bytes that expanding YAML aliases or default attributes may add.
 
-The limit equals the maximum size of a file.
+The limit equals the maximum size of a topology file.
 """
 
 MAX_REPEATED_VALUES = 100_000
-"""The base limit for the number of values that YAML aliases or default attributes may repeat.
+"""The number of values that expanding YAML aliases or graph defaults may add to any file.
 
-The limit grows with the file. Aliases may repeat one more value for each character of the file, and defaults
-may repeat VALUES_PER_ELEMENT more values for each node and edge.
+Larger files have a higher limit. For YAML aliases, each character of the file raises the limit by 1. For
+graph defaults, each node or edge raises the limit by VALUES_PER_ELEMENT.
 """
 
 VALUES_PER_ELEMENT = 50
@@ -33,16 +33,16 @@ def text_bytes(text: str) -> int:
 
 
 def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | None:
-    """Return a message and a remedy if the default attributes of a graph expand beyond a limit.
+    """Check whether copying default attributes to all nodes and edges would exceed a size limit.
 
-    Each argument pairs a set of defaults with the number of nodes or edges that receive them.
+    Return an error message and a suggested fix, or None if the copies fit. Each argument is a pair (default
+    attributes, number of copies).
     """
     values = size = 0
     for defaults, receivers in uses:
         for key, value in defaults.items():
             text = value if isinstance(value, str) else json.dumps(value, default=str)
-            # An attribute's text may contain a list or JSON. Each comma, colon or bracket counts as another
-            # value.
+            # An attribute may hold a list or JSON, so estimate its number of values from the punctuation.
             values += receivers * (1 + sum(map(text.count, ",:[")))
             size += receivers * (text_bytes(key) + text_bytes(text))
     remedy = (

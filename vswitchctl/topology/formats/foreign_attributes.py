@@ -41,7 +41,7 @@ DRAWING: Final = frozenset(
 
 _PROGRAM_ATTRIBUTES: Final = re.compile(
     r"index|group|value|[vf][xy]"  # D3's force layout adds these attributes.
-    # Gephi's exporter (ExporterGraphML.java) and its statistics add the attributes on the next three lines.
+    # The next three lines match attributes from Gephi's exporter (ExporterGraphML.java) and statistics.
     r"|edge ?(label|id)|interval|timeset"
     r"|(weighted )?(in-|out-)?degree|.*centrality|.*eccentricity|authority|hub|pageranks?"
     r"|(modularity|inferred) class|(component|strongly-connected) id|clustering.*|(number of )?triangles"
@@ -63,13 +63,16 @@ SECTIONS: Final = (
     "routers",
     "expect",
 )
-"""These top-level keys of a topology are stored as attributes of the graph itself."""
+"""The top-level topology keys that a graph file stores as graph-level attributes."""
 
 ORDER: Final = "order"
 """This edge attribute stores a link's position in the topology, because graph edges have no order."""
 
 INLINE_INTERFACE_KEYS: Final = ("network", "ip", "mac", "mtu")
-"""In a graph, a namespace with one interface may have these interface keys directly on its node."""
+"""The interface settings that a graph file may put directly on a namespace node.
+
+This shorthand works only for a namespace with one interface.
+"""
 
 _KEYS: Final = {
     "": frozenset(SECTIONS),
@@ -87,9 +90,10 @@ _KEYS: Final = {
 
 
 def is_topology_attribute(section: str, key: str) -> bool:
-    """Check whether `key` is a valid attribute name in the section 'nodes', 'links' or '' (the graph).
+    """Check whether vswitchctl recognizes the name of an attribute in a graph file.
 
-    Model validation checks later whether the attribute fits the kind of the node.
+    `section` is 'nodes', 'links', or '' for a graph-level attribute. Whether a particular kind of node
+    supports the attribute is validated later.
     """
     return key in _KEYS[section]
 

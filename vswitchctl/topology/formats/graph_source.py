@@ -56,7 +56,7 @@ NESTED_ATTRIBUTES: Final = frozenset(
 
 
 def topology_data(graph: AttributedGraph, source: Source) -> MarkedDict | None:
-    """Convert a graph to the data of a topology, and add any errors and warnings to `source`.
+    """Convert a graph to the structure of a topology file, and report any errors and warnings.
 
     Return None if the graph is not a vswitchctl topology, or if its default attributes exceed a size limit.
     """
@@ -112,9 +112,9 @@ def _store_if_valid(
     path: Path,
     unknown: UnknownAttributes,
 ) -> None:
-    """Store an attribute in `data` if the attribute is valid in a topology.
+    """Copy a graph attribute into the topology data if vswitchctl recognizes the attribute's name.
 
-    Drawing attributes are ignored. Other invalid attributes are recorded in `unknown`.
+    Drawing attributes, such as colours, are ignored. Unknown attributes are collected for an error message.
     """
     section = str(path[0]) if len(path) > 1 else ""
     if key in DRAWING or is_program_attribute(key):
@@ -128,9 +128,9 @@ def _store_if_valid(
 def _store_attribute(
     data: MarkedDict, key: str, value: Any, place: Place, source: Source, path: Path
 ) -> None:
-    """Store one attribute in `data`, decoding a string that contains a list or a mapping.
+    """Copy a graph attribute into the topology data, decoding lists and mappings stored as text.
 
-    An empty string is skipped, except for a description.
+    Empty strings are skipped, but an empty description is preserved.
     """
     if isinstance(value, str):
         if not value.strip() and key != "description":
@@ -272,9 +272,12 @@ def _convert_edge(
 
 
 def _format_link_end(name: str, node: Any, interface: Any, port: str) -> str:
-    """Return one end of a link as 'node:interface', or as 'node' if no interface can be determined.
+    """Return the attachment point of a link as 'node:interface', or 'node' without an interface.
 
-    The edge's `interface` attribute is tried first, then the edge's port, and then the node's only interface.
+    The interface name comes from the first available source:
+    - the `interface` attribute of the graph edge
+    - the port name of the graph edge
+    - the node itself, if the node has exactly one interface
     """
     is_endpoint = isinstance(node, MarkedDict) and node.get("kind") in ("namespace", "tun", "vm")
     interfaces = node.get("interfaces") if is_endpoint else None

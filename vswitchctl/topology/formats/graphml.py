@@ -128,8 +128,8 @@ class _Reader(XmlReader):
             self.source.error(self.place.line, (), message, "remove one of the two attributes")
             return
         text = "".join(self.text)
-        # A character reference such as '&#10;' adds a line to the text but not to the file. Line numbers
-        # inside the text are tracked only if both line counts agree.
+        # Track line numbers inside the text only if the text has the same line breaks as the file.
+        # An XML character reference such as '&#10;' adds a line break to the text but not to the file.
         lines_match = self.began + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(
@@ -139,10 +139,7 @@ class _Reader(XmlReader):
         )
 
     def _value(self, identifier: str, text: str) -> str | bool:
-        """Convert the text to a boolean if its GraphML key has the type 'boolean'.
-
-        Otherwise return the text.
-        """
+        """Return an attribute value as a boolean if GraphML declares that type, or else as a string."""
         return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
 
     def _close(self, part: _OpenElement) -> None:
@@ -198,7 +195,7 @@ class _Reader(XmlReader):
 
 
 def parse_graphml(text: str, source: Source) -> AttributedGraph | None:
-    """Parse GraphML text into a graph. On failure, add an error to `source` and return None."""
+    """Parse GraphML text into a graph. On failure, report an error and return None."""
     reader = _Reader(source)
     if not reader.read(text) or not reader.apply_defaults():
         return None

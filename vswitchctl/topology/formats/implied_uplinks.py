@@ -13,9 +13,9 @@ from vswitchctl.model.topology import Bridge, Lan, Topology, Uplink
 
 
 def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
-    """Return `data` with each generated uplink replaced by a direct link from its bridge to its LAN.
+    """Prepare a topology for export by replacing generated uplink nodes with bridge-to-LAN links.
 
-    `data` is the topology as dicts and lists. Loading the result gives an equal topology.
+    `data` is the topology as dicts and lists. Loading the returned data generates the same uplinks again.
     """
     implied = _find_implied_uplinks(topology)
     if not implied:
@@ -26,7 +26,10 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _find_implied_uplinks(topology: Topology) -> dict[str, str]:
-    """Map each uplink that `Topology` would generate from a bridge-to-LAN link to the name of the LAN."""
+    """Find the uplink nodes that an export can omit, and map each uplink's name to its LAN's name.
+
+    An uplink can be omitted if loading a bridge-to-LAN link would generate an identical uplink.
+    """
     lan_by_uplink = dict[str, str]()
     link_counts = Counter(end for link in topology.links for end in link.ends)
     for link in topology.links:

@@ -32,7 +32,10 @@ _NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?")
 _WORD: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _LITERALS: Final = {"true": True, "false": False, "null": None}
 _MAX_INTEGER_DIGITS = 18
-"""The maximum number of digits in an integer. No key accepts a longer number, so it stays a string."""
+"""The maximum number of digits in a JSON integer.
+
+Longer integers are read as strings, because no topology setting accepts numbers of that size.
+"""
 
 
 class _Reader:
@@ -193,7 +196,7 @@ class _Reader:
 def read_json(text: str, file: str) -> Source:
     """Parse JSON text into data with line numbers.
 
-    If parsing fails, the result's `data` is None and its `findings` contain the error.
+    If parsing fails, the result contains the error and no data.
     """
     source = Source(Place(file))
     try:

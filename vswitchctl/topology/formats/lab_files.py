@@ -92,9 +92,9 @@ def _is_netlab_link(link: Any, names: set[str]) -> bool:
 
 
 def is_lab_file(source: Source) -> bool:
-    """Check whether the document was written for another lab program, such as containerlab.
+    """Check whether the document was written for a network lab program such as containerlab.
 
-    If so, replace all errors in `source` with a single error that names the program.
+    If so, replace all of the document's errors with a single error that names the program.
     """
     program = detect_lab_program(source.data)
     if program is None:

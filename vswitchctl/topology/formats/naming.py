@@ -11,7 +11,7 @@ from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.checks.names import device_problem
 
 NAME_MAX: Final = 63
-"""The maximum length of a name. The model's `Name` type has the same limit."""
+"""The maximum length of a name in a topology, as enforced by the `Name` type."""
 
 _LETTERS: Final = {
     "ß": "ss",
@@ -72,9 +72,9 @@ class DeviceNames:
         return True
 
     def give(self, longest: int, *texts: str) -> str:
-        """Reserve and return a name that is derived from the first usable string in `texts`.
+        """Reserve and return a unique device name, derived from the first usable candidate string.
 
-        If the name is already in use, append a number.
+        If the name is already in use, append a number, as in 'router-2'.
         """
         base = next(filter(None, (as_name(text, longest) for text in texts)), "node")
         if device_problem(base[:IFNAME_MAX]):

@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 def plain(topology: Topology) -> dict[str, Any]:
     """Return the topology as dicts and lists, omitting default values.
 
-    The links of VLAN interfaces are also omitted, because they are derived from the other links.
+    The link of a VLAN interface is omitted, because that link is derived from the parent interface's link.
     """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if "links" in data:
         data["links"] = [link for link in data["links"] if link.get("kind") != "vlan"]
     for node in data.get("nodes", {}).values():
         for interface in node.get("interfaces", {}).values():
-            # An empty list means that the interface has `ip: auto` but has not been assigned an address yet.
+            # Export `ip: auto` for an interface that is still waiting for its automatic IP address.
             if interface.get("chosen") == []:
                 del interface["chosen"]
                 interface["ip"] = [*interface["ip"], "auto"] if "ip" in interface else "auto"
@@ -41,12 +41,12 @@ def plain(topology: Topology) -> dict[str, Any]:
 
 
 def to_networkx(topology: Topology) -> nx.MultiGraph:
-    """Convert the topology to a networkx graph with a vertex for each node and an edge for each link.
+    """Convert the topology to a networkx graph: nodes become vertices, and links become edges.
 
-    The result is a MultiGraph, because two interfaces of a node may be linked to the same bridge. The
-    attributes have the same names as the model's fields. All sections other than the nodes and links become
-    attributes of the graph itself. An edge has the attributes `ends` ('node:interface'), `kind`, `cost` and
-    `order` (the position in the list of links).
+    The result is a MultiGraph, because two interfaces of a node may be linked to the same bridge.
+
+    Attributes are named after the keys of a topology file. Sections such as `networks` become graph-level
+    attributes. Each edge has the extra attribute `order`, which is the link's position in the topology.
     """
     data = plain(topology)
     nodes, links = data.pop("nodes", {}), data.pop("links", [])
@@ -92,9 +92,9 @@ def _to_attributed_graph(graph: nx.Graph, place: Place) -> AttributedGraph:
 
 
 def dump_yaml(topology: Topology) -> str:
-    """Return the topology as YAML, with the keys in the model's order and without default values.
+    """Return the topology as YAML, with the keys in schema order and without default values.
 
-    Loading the result gives an equal topology.
+    Loading the YAML reproduces the topology.
     """
     return yaml.dump(
         with_lan_links(topology, plain(topology)),
@@ -155,8 +155,8 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    # Two kinds of characters also require double quotes. An unquoted no-break space could be read as a normal
-    # space, and a control character can be escaped only inside double quotes.
+    # No-break spaces need quotes, because an unquoted no-break space could be read as a normal space.
+    # Control characters need double quotes, because YAML supports escapes only inside double quotes.
     style = (
         '"'
         if describe_ambiguity(text) or re.search(f"[{UNICODE_SPACES}]", text) or needs_escaping(text)

@@ -25,7 +25,7 @@ def is_node_link(data: Any) -> bool:
 
 
 def node_link_data(source: Source) -> None:
-    """Convert `source.data` from the node-link format to the structure of a topology file."""
+    """Convert parsed node-link JSON to the structure of a topology file, in place."""
     data: MarkedDict = source.data
     attributes = data.get("graph", MarkedDict(data.place))
     if not isinstance(attributes, MarkedDict):

@@ -20,13 +20,12 @@ from vswitchctl.topology.validate import assemble
 
 
 def run_file(path: FilePath) -> Document:
-    """Run a Python file and return the document for its variable `topology`.
+    """Run a Python file, and load the topology that the file assigns to the variable `topology`.
 
     The variable must hold a TopologyBuilder, a Topology or a networkx graph.
     """
     source = Source(Place(str(path)))
-    # Open the file first, so that an unreadable file raises OSError instead of being reported as a failure of
-    # the user's program.
+    # Raise OSError early for an unreadable file, so that the error is not blamed on the user's program.
     path.open("rb").close()
     try:
         names = runpy.run_path(str(path))
@@ -50,7 +49,10 @@ def run_file(path: FilePath) -> Document:
 
 
 def document_of(value: Any, source: Source) -> Document:
-    """Convert a TopologyBuilder, a Topology or a networkx graph to a Document."""
+    """Validate a topology that was defined in Python, and return it with its errors and warnings.
+
+    The value may be a TopologyBuilder, a Topology or a networkx graph.
+    """
     if isinstance(value, TopologyBuilder):
         return value.document()
     import networkx as nx
@@ -72,7 +74,7 @@ def _describe_exception(error: BaseException) -> str:
 
 
 def _find_error_line(error: BaseException, file: str) -> int:
-    """Return the line of the user's file that appears last in the traceback, or 0 if no line appears."""
+    """Return the line number at which the user's Python file failed, or 0 if the line is unknown."""
     if isinstance(error, SyntaxError) and error.filename == file:
         return error.lineno or 0
     frames = traceback.extract_tb(error.__traceback__)

@@ -9,10 +9,13 @@ from vswitchctl.topology.loading.marked_data import MAX_NODES, Place, Source, Un
 
 
 class XmlReader:
-    """The base class of the XML readers, which calls `start` and `end` for each element.
+    """The base class of the XML readers. Subclasses handle tags in the methods `start` and `end`.
 
-    Both methods receive the element name without its namespace. Error messages use `format` as the name of
-    the file format, and `whole` as the plural noun for the content, such as 'graphs'.
+    Both methods receive the element name without its XML namespace. Two class attributes supply words for
+    error messages:
+
+    - `format` names the file format, such as 'GraphML'.
+    - `whole` names what files of that format contain, such as 'graphs'.
     """
 
     format = "XML"
@@ -20,8 +23,7 @@ class XmlReader:
 
     def __init__(self, source: Source) -> None:
         self.source = source
-        # The text is already decoded and is passed to expat as UTF-8, so the encoding in the XML declaration
-        # is overridden.
+        # Override the XML file's declared encoding, because the text is always passed to expat as UTF-8.
         self.parser = expat.ParserCreate("utf-8", namespace_separator=" ")
         self.parser.StartElementHandler = self._start
         self.parser.EndElementHandler = lambda name: self.end(name.rpartition(" ")[2])
@@ -35,10 +37,7 @@ class XmlReader:
         """Handle an end tag."""
 
     def read(self, text: str) -> bool:
-        """Parse the text and return True.
-
-        If parsing fails, add an error to `self.source` and return False.
-        """
+        """Parse the XML text and return True. If parsing fails, report an error and return False."""
         try:
             require_text(text, self.source)
             self.parser.Parse(text.encode(), True)

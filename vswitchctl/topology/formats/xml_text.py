@@ -52,8 +52,8 @@ def _decode_with_codec(raw: bytes, name: str, source: Source) -> str:
         )
         raise Unreadable
     if codec == "iso8859-1" and re.search(rb"[\x80-\x9f]", raw):
-        # The bytes 0x80 to 0x9f are control characters in ISO-8859-1. A file with such bytes is decoded as
-        # Windows-1252, as in web browsers.
+        # Like web browsers, read an ISO-8859-1 file as Windows-1252 if it has bytes from 0x80 to 0x9f.
+        # In ISO-8859-1, the bytes from 0x80 to 0x9f would be control characters.
         codec = "cp1252"
     try:
         return raw.decode(codec)

@@ -11,13 +11,13 @@ import yaml
 from vswitchctl.topology.loading.marked_data import MAX_DEPTH, UNICODE_SPACES, Source
 
 _LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""Only the parser of this PyYAML loader is used, so the loader never constructs Python objects."""
+"""The PyYAML loader class. It is used only for parsing, and never constructs Python objects."""
 
 _ODD_SPACE = re.compile(f"[{UNICODE_SPACES}]")
 
 
 def parse_events(text: str) -> Iterator[yaml.Event]:
-    """Yield the YAML events of a text. A no-break space counts as a space where YAML needs a space."""
+    """Yield the YAML parser events of a text, accepting no-break spaces as ordinary whitespace."""
     if not _ODD_SPACE.search(text):
         yield from yaml.parse(text, Loader=_LOADER)
         return
@@ -28,7 +28,7 @@ def parse_events(text: str) -> Iterator[yaml.Event]:
 
 
 def _restore_spaces(value: str, typed: str) -> str:
-    """Return a scalar's value with its original space characters restored."""
+    """Restore the Unicode spaces in a YAML value, which were replaced with ASCII spaces for parsing."""
     if not _ODD_SPACE.search(typed):
         return value
     characters, search_start = [], 0

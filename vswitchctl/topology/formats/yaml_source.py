@@ -104,10 +104,11 @@ _DROPPED: Final = object()
 
 @dataclass(slots=True)
 class _Frame:
-    """A YAML mapping or list that is still being parsed.
+    """A YAML mapping or list that is still being parsed, with counters that enforce size limits.
 
-    `size` counts the contained values, with aliases expanded. `height` is the number of nesting levels inside
-    the collection. `bytes_before` is the value of `_Composer.anchored_bytes` at the start of the collection.
+    - `size` counts the contained values, with aliases expanded.
+    - `height` is the number of nesting levels inside the collection.
+    - `bytes_before` is the parser's byte count at the start, from which the size in bytes is computed.
     """
 
     container: MarkedDict | MarkedList
@@ -179,10 +180,10 @@ class _Composer:
             )
 
     def _check_repeated_values(self, _: yaml.Event) -> None:
-        """Reject the document if its aliases repeat too many values.
+        """Reject the YAML document if its aliases expand to too many values.
 
-        This check runs at the end of the document, so that the error for exceeding MAX_NODES takes
-        precedence.
+        This check runs last, so that a document above the overall size limit (MAX_NODES) gets the error for
+        that limit instead.
         """
         if self.first_excess is not None:
             message = (
@@ -315,9 +316,9 @@ class _Composer:
         return _parse_plain_scalar(text)
 
     def _suggest_replacement(self, text: str) -> str:
-        """Suggest a replacement for an ambiguous YAML value whose key expects a boolean or a rate.
+        """Suggest an unambiguous spelling of a YAML value, such as 'true' for 'yes'.
 
-        Return '' for any other key.
+        Return '' unless the setting expects a boolean or a bit rate.
         """
         path = self._path()
         if _BOOLEAN.fullmatch(text) and path and path[-1] in BOOLEAN_KEYS:
@@ -370,7 +371,7 @@ class _Composer:
         frame.key = _NO_KEY
 
     def _merge(self, container: MarkedDict, frame: _Frame) -> None:
-        """Apply the YAML merge key '<<' by copying missing keys from the merged mappings to `container`."""
+        """Apply the YAML merge key '<<', which copies entries into a mapping. Existing keys win."""
         for merged in frame.merges:
             for mapping in merged if isinstance(merged, MarkedList) else [merged]:
                 if not isinstance(mapping, MarkedDict):
@@ -407,7 +408,7 @@ def _parse_plain_scalar(text: str) -> Any:
 def read_yaml(text: str, file: str) -> Source:
     """Parse YAML text into data with line numbers.
 
-    If parsing fails, the result's `data` is None and its `findings` contain the error.
+    If parsing fails, the result contains the error and no data.
     """
     source = Source(Place(file))
     composer = _Composer(source, len(text))

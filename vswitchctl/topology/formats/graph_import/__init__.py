@@ -1,8 +1,11 @@
 """Imports graphs from other programs as topologies.
 
-The `reading` module detects the file format. Each format has a reader that produces an `AttributedGraph`, and
-the `conversion` module turns that graph into a topology. The readers mark hosts with the attribute `kind`,
-store interface names as ports, and store links between many nodes as hyperedges.
+The `reading` module detects the file format. A reader for that format produces an `AttributedGraph`, which
+the `conversion` module turns into a topology. All readers follow these conventions:
+
+- The node attribute `kind` identifies end hosts.
+- Interface names are stored as the ports of an edge.
+- A link between more than two nodes is stored as a hyperedge.
 """
 
 from __future__ import annotations

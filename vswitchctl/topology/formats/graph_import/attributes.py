@@ -1,4 +1,4 @@
-"""Converts the attributes of imported nodes and links to topology keys."""
+"""Converts the attributes of imported nodes and links to vswitchctl's node and link settings."""
 
 from __future__ import annotations
 
@@ -24,14 +24,17 @@ _USED_ATTRIBUTES: Final = frozenset((*LABELS, *WEIGHT_ATTRIBUTES, "id", "key", "
 """The import uses these attributes, so it does not report them as ignored."""
 
 _REQUIRED_KEY_BY_KIND: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
-"""Maps a node kind to the key that vswitchctl requires for that kind.
+"""The attribute that identifies a node of each kind as being in vswitchctl's own format.
 
-The kind alone does not identify a vswitchctl node, because other programs also use kinds such as 'vm'.
+For example, other programs use the kind 'vm' too, but a vswitchctl VM must have a 'domain' attribute.
 """
 
 
 def is_native_node(attributes: MarkedDict) -> bool:
-    """Check whether a node is in vswitchctl's format, with a valid kind and the kind's required key."""
+    """Check whether an imported node is already in vswitchctl's own format.
+
+    The node needs a valid `kind`. Some kinds need one more attribute, such as 'domain' for a VM.
+    """
     kind = attributes.get("kind")
     return (
         isinstance(kind, str) and kind in NODE_KINDS and _REQUIRED_KEY_BY_KIND.get(kind, "kind") in attributes
@@ -55,10 +58,10 @@ def to_single_line(value: Any) -> str:
 
 
 def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
-    """Return the topology keys of an imported node.
+    """Convert the attributes of an imported node to the settings of a vswitchctl node.
 
-    A node in vswitchctl's format keeps all keys that are valid for its kind. Any other node becomes a
-    namespace or a bridge, and keeps only its description.
+    A node that is already in vswitchctl's format keeps all of its valid settings. A node in a foreign format
+    becomes a namespace or a bridge, and keeps only its description.
     """
     node = MarkedDict(attributes.place)
     is_native = is_native_node(attributes)
@@ -84,7 +87,8 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
 def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge]:
     """Return the edges with each weight converted to a cost and each label to a description.
 
-    If `own` is true, the graph contains vswitchctl nodes, and link keys such as `kind` are also preserved.
+    Set `own` if the graph has nodes in vswitchctl's own format. Link settings such as the link type and the
+    UDP port are then preserved.
     """
     edges = list(edges)
     valid_keys = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}
@@ -107,8 +111,8 @@ def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge
 def _ports(edge: Edge) -> tuple[str, str]:
     """Return the interface names at the source and the target of an edge.
 
-    An exported topology stores the names in the attribute 'ends'. If that attribute is missing or invalid,
-    return the edge's ports.
+    Graphs that vswitchctl exported store the names in the edge attribute 'ends'. If that attribute is missing
+    or invalid, the port names from the graph file are used.
     """
     ends = edge.attributes.get("ends")
     if isinstance(ends, str):

@@ -76,8 +76,8 @@ def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
 def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
     """Return the graph attributes that become top-level keys of the topology.
 
-    If `own` is true, the graph contains vswitchctl nodes, and all topology sections are preserved. Otherwise
-    the result has only the name and the description.
+    By default, only the name and the description are returned. Set `own` if the graph has nodes in
+    vswitchctl's own format. Sections such as `networks` and `acls` are then preserved.
     """
     top_level_keys = MarkedDict(attributes.place)
     for key, value in attributes.items():

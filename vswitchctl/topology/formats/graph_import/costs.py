@@ -13,7 +13,10 @@ MAX_LINK_COST: Final = 65535
 """Maximum cost of a link."""
 
 WEIGHT_ATTRIBUTES: Final = ("cost", "weight", "metric")
-"""These attributes may hold a link's weight. The import uses the first attribute that any link has."""
+"""The attributes that may hold a link's weight, in order of preference.
+
+The import reads the same attribute for all links.
+"""
 
 _SPEED_ATTRIBUTE: Final = "linkspeedraw"
 """In Internet Topology Zoo files, this attribute holds the link speed in bits per second."""
@@ -22,8 +25,8 @@ _SPEED_ATTRIBUTE: Final = "linkspeedraw"
 def weights(edges: Sequence[MarkedDict], notes: Notes) -> list[float]:
     """Return the relative weight of each link.
 
-    If no link has a weight attribute, the weights are derived from the link speeds. If a speed is missing as
-    well, every link has the weight 1.
+    If the graph has no weight attributes, the weights are derived from the link speeds. That fallback needs a
+    speed on every link. Otherwise all links get the weight 1.
     """
     lowered = [{key.lower(): value for key, value in edge.items()} for edge in edges]
     for key in WEIGHT_ATTRIBUTES:
@@ -69,8 +72,7 @@ def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     if high > MAX_LINK_COST:
         factor = MAX_LINK_COST / high
     else:
-        # Scaling stops when the smallest cost reaches 10, because rounding then changes a cost by less than
-        # 5%.
+        # Stop scaling when the smallest cost reaches 10, because the rounding error is then below 5%.
         while (
             not _are_all_integers(weights, factor)
             and low * factor < 10

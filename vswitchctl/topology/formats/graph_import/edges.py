@@ -15,8 +15,8 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 def simplify_edges(graph: AttributedGraph, notes: Notes) -> None:
     """Simplify the graph so that every edge joins two different nodes.
 
-    Self-loops and unlinked group boxes are ignored. A hyperedge with more than two nodes becomes a bridge
-    that joins the nodes.
+    An edge from a node to itself is dropped. An edge that joins more than two nodes is replaced with a
+    bridge. A box that groups nodes in the drawing becomes a node only if an edge ends at the box.
     """
     ends = {end for edge in graph.edges for end in (edge.source, edge.target)}
     ends.update(end for edge in graph.hyperedges for end, _ in edge.ends)

@@ -57,6 +57,6 @@ class _Reader(XmlReader):
 
 
 def read_gexf(text: str, source: Source) -> AttributedGraph | None:
-    """Parse GEXF text into a graph. If the text is invalid, add an error to `source` and return None."""
+    """Parse GEXF text into a graph. If the text is invalid, report an error and return None."""
     reader = _Reader(source)
     return reader.graph if reader.read(text) else None

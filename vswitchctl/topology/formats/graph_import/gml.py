@@ -13,9 +13,9 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, sh
 
 
 def read_gml(text: str, source: Source) -> AttributedGraph | None:
-    """Parse GML text into a graph. If the text is invalid, add an error to `source` and return None."""
-    # networkx rejects parallel edges unless the file declares a multigraph. Few programs write that
-    # declaration, so it is inserted here.
+    """Parse GML text into a graph. If the text is invalid, report an error and return None."""
+    # Insert a 'multigraph' declaration, because networkx otherwise rejects parallel edges.
+    # Few programs write the 'multigraph' declaration themselves.
     multigraph_text = re.sub(r"\bgraph\s*\[", r"\g<0> multigraph 1 ", text, count=1)
     try:
         graph = nx.parse_gml(multigraph_text.splitlines(), label=None)

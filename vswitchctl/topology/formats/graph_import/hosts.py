@@ -17,7 +17,7 @@ _HOST_ROLES: Final = frozenset(
     ("host", "end-host", "server", "client", "pc", "computer", "workstation", "laptop", "endpoint", "vm")
 )
 NETWORK: Final = "access network"
-"""A file reader sets this edge attribute to name the network that the hosts on the link belong to."""
+"""The edge attribute that names the network of the end hosts on an imported link."""
 
 _ENDPOINTS: Final = ("namespace", "tun", "vm")
 
@@ -35,8 +35,8 @@ def is_endpoint(node: MarkedDict) -> bool:
 def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:
     """Create one interface per link for each namespace that declares no interfaces.
 
-    Interfaces on connected bridges share a network. An interface is named after the port of its edge, or
-    eth1, eth2 and so on if the edge has no port.
+    By default, interfaces share a network if their bridges are connected. Interfaces get the port names from
+    the imported file, or eth1, eth2 and so on if the file has no port names.
     """
     without_interfaces = {name for name, node in graph.vertices.items() if _lacks_interfaces(node)}
     for name in without_interfaces:

@@ -84,7 +84,10 @@ def _find_collection(whole: MarkedDict, keys: tuple[str, ...]) -> MarkedDict | M
 
 
 def _items(part: MarkedDict | MarkedList | None) -> Iterator[tuple[str, Any, Place]]:
-    """Yield the key, value and file position of each item. The key of a list item is ''."""
+    """Yield (key, value, file position) for each item of a JSON object or array.
+
+    Array items have the key ''.
+    """
     if isinstance(part, MarkedDict):
         yield from ((key, value, part.places[key]) for key, value in part.items())
     elif isinstance(part, MarkedList):
@@ -106,9 +109,9 @@ def _graph_attributes(data: MarkedDict, whole: MarkedDict) -> MarkedDict:
 
 
 def _flatten_attributes(item: Any, place: Place) -> MarkedDict:
-    """Return the attributes of a node or edge, including attributes nested under a key such as 'data'.
+    """Return all attributes of a node or edge, including attributes nested under 'data' or similar.
 
-    An item that is not a mapping is treated as an ID.
+    A bare value such as "r1" is treated as {"id": "r1"}.
     """
     attributes = MarkedDict(place)
     if not isinstance(item, MarkedDict):

@@ -12,13 +12,13 @@ from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
 def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
-    """Give each node a valid, unique name that is derived from its label.
+    """Give each imported node a valid, unique name that is derived from its label.
 
-    If the name differs from the label, the label becomes the node's default description. Labels that are
-    already valid names are assigned first, so that a corrected label cannot take such a name.
+    If a label has to be changed, the original label becomes the node's default description. In a name
+    collision, the label that was already a valid name wins.
 
-    `own` holds the IDs of the nodes that are already in vswitchctl's format. Such a node keeps its 'name'
-    attribute, or else its ID unless the ID was generated automatically.
+    `own` holds the IDs of the nodes that are already in vswitchctl's format. For these nodes, the order of
+    preference is the 'name' attribute, a manually chosen ID, and then the label.
     """
     names = DeviceNames()
     preferred_names = {

@@ -15,7 +15,7 @@ _HOST_DEVICES: Final = ("linux",)
 """These netlab device types have the role 'host' by default (see netsim/devices/*.yml in netlab)."""
 
 _SECTIONS_WITH_LINKS: Final = ("vlans", "vrfs")
-"""The entries in these sections of a netlab file may define additional links."""
+"""The sections of a netlab file that can define links outside the main 'links' section."""
 
 
 def read_netlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
@@ -72,9 +72,9 @@ def get_dotted_key(data: Any, path: str) -> Any:
 
 
 def _nodes(data: MarkedDict) -> Iterator[tuple[str, tuple[MarkedDict, Place]]]:
-    """Yield the name, settings and file position of each node.
+    """Yield the name, settings and file position of each node in a netlab file.
 
-    The nodes come from the section 'nodes' and from the members of groups with `_auto_create`.
+    The result includes nodes that exist only as members of a group with netlab's `_auto_create` option.
     """
     nodes = data.get("nodes")
     if isinstance(nodes, MarkedDict):

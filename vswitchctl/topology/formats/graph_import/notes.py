@@ -9,18 +9,21 @@ from vswitchctl.topology.formats.foreign_attributes import DRAWING, is_program_a
 from vswitchctl.topology.loading.marked_data import shown
 
 _MAX_LISTED_ATTRIBUTES: Final = 8
-"""The maximum number of names in the note about ignored attributes."""
+"""The maximum number of ignored attributes that the import summary lists by name."""
 
 
 class Notes:
-    """Collects the notes of an import, and merges repeated notes into one line with a count."""
+    """Collects the messages for an import summary, and merges repeated messages into one line."""
 
     def __init__(self) -> None:
         self._note_counts: Counter[tuple[str, str]] = Counter()
         self._attributes: dict[str, None] = {}
 
     def add(self, singular: str, plural: str, count: int = 1) -> None:
-        """Record `count` occurrences of a note. In `plural`, '{count}' is replaced with the total."""
+        """Add a message to the import summary, or increase the count of an existing message.
+
+        The placeholder '{count}' in the plural form of the message is replaced with the total.
+        """
         if count:
             self._note_counts[singular, plural] += count
 

@@ -43,7 +43,7 @@ _SUPPORTED_FORMATS_HINT: Final = "use a GraphML, GML, GEXF, node-link JSON, cont
 def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | None:
     """Read a graph file, detecting the format from the content instead of the file name.
 
-    If the file cannot be read or has an unknown format, add an error to `source` and return None.
+    If the file cannot be read or has an unknown format, report an error and return None.
     """
     try:
         raw = read_bytes(path)
@@ -66,7 +66,7 @@ def read_graph(path: Path, source: Source, notes: Notes) -> AttributedGraph | No
 def _decode_graph_file(raw: bytes, source: Source, notes: Notes) -> str:
     """Decode a file as UTF-8, falling back to ISO-8859-1 for GML files from old programs.
 
-    If the file cannot be decoded, add an error to `source` and raise Unreadable.
+    If the file cannot be decoded, report an error and raise Unreadable.
     """
     try:
         return decode(raw, source)
@@ -94,8 +94,8 @@ def _read_json_or_yaml_graph(
         text = _NON_FINITE_NUMBER.sub(lambda match: match.group(1) or "null", text)
     parsed = (read_json if is_json else read_yaml)(text, source.place.file)
     data: Any = parsed.data
-    # The import reports only parse failures and duplicate keys, which are errors in any program. Ambiguous
-    # YAML values, such as an unquoted 'yes', are accepted as strings.
+    # The import reports only parse failures and duplicate keys, which are errors in any program.
+    # Ambiguous YAML values, such as an unquoted 'yes', are accepted as strings.
     source.findings += [
         finding for finding in parsed.findings if data is None or "appears twice" in finding.message
     ]
