@@ -11,21 +11,29 @@ from vswitchctl.errors import VswitchctlError
 LOG = logging.getLogger(__name__)
 
 RETRY_SECONDS = 1.0
-"""The worker waits this long before it retries after an expected error."""
+"""The number of seconds before a background task is retried after an expected error."""
 
 DEFECT_SECONDS = 10.0
-"""After an internal error, the worker waits this long or until it is woken. Each failure logs a traceback."""
+"""The number of seconds before a background task is retried after an unexpected exception.
+
+Each failure logs a traceback. A call to `Worker.wake` ends the wait early.
+"""
 
 
 class Worker:
-    """A thread-safe background worker. All wake-ups during a run cause only one further run."""
+    """A background thread that runs a function on request. The class is thread-safe.
+
+    If several requests arrive while the function is running, the function runs only once more.
+    """
 
     def __init__(self, name: str, work: Callable[[], float | None], settle: float = 0.0) -> None:
-        """Create a worker that calls `work`.
+        """Create a worker that calls the function `work` in a background thread.
 
-        `work` returns the seconds until its next run, or None to wait for a wake-up. If `work` raises
-        VswitchctlError, the worker retries. `settle` is the delay in seconds between a wake-up and its run.
-        The delay merges a burst of changes into one run, and lets more urgent work finish first.
+        `work` returns the number of seconds until its next run, or None to wait until `wake` is called. If
+        `work` raises VswitchctlError, the worker retries.
+
+        `settle` is the number of seconds to wait after `wake` is called. This delay merges a burst of
+        requests into one run, and lets more urgent tasks finish first.
         """
         self._name = name
         self._work = work
@@ -36,17 +44,17 @@ class Worker:
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     def start(self) -> None:
-        """Start the thread; its first run needs no wake-up."""
+        """Start the background thread, which runs the task once without waiting for a request."""
         self._thread.start()
 
     def wake(self) -> None:
-        """Request a run, as something may have changed. Returns at once."""
+        """Ask the background thread to run its task again, and return without waiting."""
         with self._changed:
             self._dirty = True
             self._changed.notify()
 
     def close(self) -> None:
-        """End the thread after the run in progress."""
+        """Stop the background thread, and wait for a running task to finish."""
         with self._changed:
             self._closed = True
             self._changed.notify()

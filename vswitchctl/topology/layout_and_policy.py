@@ -11,17 +11,17 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 
 
 class LayoutSplitter:
-    """A callable that splits topologies into their policy (ACLs and groups) and their remaining layout.
+    """Splits a topology into two halves: the ACLs and groups, and everything else.
 
-    The splitter returns the same object again for an unchanged half, because the caches in `memo.py` compare
-    their arguments by identity.
+    If a half has not changed since the previous call, the same object is returned again. This keeps the
+    caches in `memo.py` valid, because they compare their arguments by identity.
     """
 
     def __init__(self) -> None:
         self._known: dict[bool, tuple[tuple[object, ...], Topology]] = {}
 
     def __call__(self, topology: Topology) -> tuple[Topology, Topology]:
-        """Return the topology without its groups and ACLs, and a topology with only the groups and ACLs."""
+        """Return two topologies: the first lacks the ACLs and groups, and the second has only those."""
         return self.layout(topology), self._extract_half(topology, policy=True)
 
     def layout(self, topology: Topology) -> Topology:

@@ -1,7 +1,8 @@
 """Add nodes to a topology for the VMs that join its networks through libvirt.
 
-A *member* is a NIC whose domain XML names a network of the topology. See `model/state/members.py`. The
-declarations in the topology file take precedence, so a member that conflicts with a declaration is refused.
+A VM joins a network by naming the network in its libvirt XML, and needs no entry in the topology file. Each
+NIC that joins in this way is called a *member* (see `model/state/members.py`). A NIC is refused if it
+conflicts with the topology file.
 """
 
 from __future__ import annotations
@@ -43,23 +44,23 @@ OTHER_TENANT_MESSAGE: Final = (
 )
 """The message for a NIC that is refused because another tenant uses its MAC address.
 
-The message does not name the other tenant, because the owner of the NIC's network can read the message.
+Tenants can read this message, so it does not reveal which tenant uses the address.
 """
 
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-NICs that join through libvirt use the upper half of the zones and the highest meter numbers. Interfaces that
-the topology file declares use the lowest numbers. See `intent/allocation.py`.
+Interfaces in the topology file get low zone numbers and low meter IDs. NICs that are configured only in
+libvirt get zones from the upper half of the range, and the highest meter IDs. See `intent/allocation.py`.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class _MemberLayout:
-    """The nodes, links, zones and meters of a topology, including the NICs that joined through libvirt.
+    """A topology's nodes, links, conntrack zones and meters after adding the NICs from libvirt.
 
-    `sources` maps each added entity to the network or port group that admitted the entity. `refused` maps the
-    node of each refused NIC to the reason for the refusal.
+    - `sources` names the network or port group for each added node, interface and link.
+    - `refused` maps a VM's node to the reason why its NIC may not join the network.
     """
 
     nodes: Mapping[str, Node]
@@ -71,21 +72,20 @@ class _MemberLayout:
 
 
 class MemberNodes:
-    """A callable that adds the NICs which joined through libvirt to a topology, and caches the result.
+    """Adds VMs to a topology if their libvirt XML names one of the topology's networks.
 
-    If only ACLs and groups have changed, the result reuses the previous node and link objects.
+    The result is cached. If only ACLs and groups have changed, the previous node and link objects are reused.
     """
 
     def __init__(self) -> None:
-        # Cache a plain function, not a bound method. A bound method would create a reference cycle, which
-        # would keep outdated topologies in memory.
+        # Caching a bound method would create a reference cycle and keep outdated topologies in memory.
         self._add = Latest(partial(_add_members, Latest(_build_member_layout)))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
-        """Return the stored topology with nodes for the NICs that joined through libvirt.
+        """Return the topology with a node for each VM whose libvirt XML names one of its networks.
 
-        `members` contains the NICs that all hosts report for this topology. A repeated call with the same
-        arguments returns the same object.
+        `members` lists the NICs of these VMs on all hosts. A repeated call with the same arguments returns
+        the same object.
         """
         return self._add(stored, members) if members else stored
 
@@ -111,7 +111,7 @@ def _add_members(join: Latest[_MemberLayout], stored: Stored, members: tuple[Mem
 
 
 def with_members(stored: Stored, members: tuple[Member, ...]) -> Stored:
-    """Return the stored topology with nodes for `members`, the NICs that joined through libvirt."""
+    """Return the topology with a node for each VM whose libvirt XML names one of its networks."""
     return MemberNodes()(stored, members)
 
 
@@ -125,11 +125,12 @@ def find_port_group(network: Network, name: str) -> tuple[str, PortGroup | None]
 
 
 def choose_member_bridge(topology: Topology, network: str, host: str) -> str | None:
-    """Return the bridge of a host for the NICs that join the network through libvirt.
+    """Choose the bridge on a host to which the NICs of a libvirt network are attached.
 
     A bridge that is already linked to a node of the network is preferred. Otherwise, the host's first bridge
-    in the file is chosen. Return None if the host has no bridge. `host` is a host name as `placement` returns
-    it.
+    in the file is chosen. Return None if the host has no bridge.
+
+    If the topology declares no hosts, pass the constant HOME as `host`.
     """
     places = placement(topology)
     bridges = [
@@ -188,7 +189,11 @@ def _build_member_layout(
 def _assign_numbers(
     wanted: Mapping[str, int], taken: Mapping[str, int], free: Iterable[int]
 ) -> dict[str, int]:
-    """Assign each endpoint its wanted number, or the next number from `free` if that number is in use."""
+    """Assign a unique conntrack zone or meter ID to each interface.
+
+    An interface gets its preferred ID from `wanted` if that ID is unused. Otherwise, it gets the next unused
+    ID from `free`.
+    """
     used, assigned = set(taken.values()), dict[str, int]()
     for end, number in wanted.items():
         if number not in used:
@@ -204,7 +209,8 @@ class _MemberCollector:
     def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
         """Index the addresses and NICs that the topology file declares, to detect conflicts later.
 
-        `names` maps each pair (network, domain name) to the NICs that claim the name. See `claimants`.
+        `names` groups the NICs from libvirt by (network, VM name). If several VMs have the same name, the
+        name refers to the first VM.
         """
         self._holders = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
@@ -245,7 +251,7 @@ class _MemberCollector:
             self._addresses[interface.network, text.partition("/")[0]] = end
 
     def add(self, member: Member) -> None:
-        """Add a NIC that joined through libvirt, or record why the NIC is refused.
+        """Add a NIC to the network that its libvirt XML names, or record why the NIC is refused.
 
         The NIC is ignored if the topology file declares it, or if its network is no longer a libvirt network.
         """
@@ -312,7 +318,10 @@ class _MemberCollector:
         return self._bridges[key]
 
     def _node(self, member: Member, tenant: str) -> str:
-        """Return the node name for a NIC's VM. All NICs of a VM in one tenant's networks share a node."""
+        """Choose a unique node name for the VM that has this NIC.
+
+        A VM with NICs in the networks of several tenants gets one node for each tenant.
+        """
         vm_key = member.domain, tenant
         if vm_key not in self._vm_node_names:
             names = (
@@ -377,7 +386,7 @@ class _MemberCollector:
 
 
 def addresses(members: Iterable[Member]) -> Taken:
-    """Map each (network, IP address) of a NIC that joined through libvirt to the NIC's MAC address."""
+    """Return the IP addresses that the given NICs use, as {(network, IP address): MAC address}."""
     return {
         (member.network, text.partition("/")[0]): member.mac
         for member in members

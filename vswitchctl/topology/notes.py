@@ -17,7 +17,10 @@ from vswitchctl.topology.loading.marked_data import path_text, place_of_source
 
 
 def policy_notes(document: Document) -> tuple[Finding, ...]:
-    """Return the notes of a document, ordered by line. A document with errors has no notes."""
+    """Return notes about declarations that have no effect, such as unused ACLs, ordered by line.
+
+    A document with errors gets no notes.
+    """
     topology, sources = document.topology, document.sources
     if topology is None or document.errors:
         return ()
@@ -38,7 +41,7 @@ def policy_users(topology: Topology) -> list[Interface | PortGroup]:
 
 
 def unused_note(sources: Mapping[str, str], section: str, name: str, noun: str) -> Finding:
-    """Return the note about an entity that no interface or port group refers to."""
+    """Return a note that a definition, such as an ACL, is not used by any interface or port group."""
     place = place_of_source(sources.get(f"{section}/{name}", ""))
     message = f"no interface or port group in this file uses {noun} '{name}'"
     remedy = (

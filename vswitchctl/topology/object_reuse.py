@@ -18,12 +18,15 @@ LAYOUT_FIELDS: Final = tuple(name for name in Topology.model_fields if name not 
 
 
 def shares_layout(topology: Topology, known: Topology) -> bool:
-    """Return whether two topologies share the same objects for all fields except groups and ACLs."""
+    """Return whether two topologies are the same apart from their ACLs and groups.
+
+    The fields are compared by object identity, not by value.
+    """
     return all(getattr(topology, name) is getattr(known, name) for name in LAYOUT_FIELDS)
 
 
 def reuse_unchanged_objects(new: Topology, old: Topology) -> Topology:
-    """Return the topology `new`, with each unchanged part replaced by the equal object from `old`."""
+    """Return the topology `new`, reusing the objects of `old` wherever nothing has changed."""
     parts = {name: _reuse_section(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
     if all(parts[name] is getattr(old, name) for name in parts):
         return old
@@ -53,7 +56,7 @@ def _reuse_if_equal(new: Any, old: Any) -> Any:
 
 
 def is_equal_in_order(new: Any, old: Any) -> bool:
-    """Return whether two entities or sections are equal, including the order of their names.
+    """Return whether two values from a topology are equal and have their keys in the same order.
 
     Python ignores the order when it compares dictionaries. The order matters here, because the default route
     of a namespace uses the first interface that has a gateway.

@@ -55,7 +55,7 @@ def json_schema_text() -> str:
 
 
 def _apply_declaration(properties: dict[str, Any], declared: DeclaredKey) -> None:
-    """Add a key's declared schema and examples to the schema that pydantic has generated."""
+    """Update the JSON Schema that pydantic generated for a key with custom constraints and examples."""
     generated, schema = properties[declared.name], declared.options.schema
     examples = {"examples": list(declared.options.examples)} if declared.options.examples else {}
     if declared.accepts_single_item:
@@ -75,9 +75,9 @@ def _replace(properties: dict[str, Any], key: str, checked: dict[str, Any]) -> N
 
 
 def _require_valid_names(schema: Any) -> None:
-    """Change the schema so that every key of a mapping must match the pattern for names.
+    """Change the JSON Schema so that it rejects invalid names of nodes, networks and other objects.
 
-    pydantic generates `patternProperties`, which also accepts keys that do not match the pattern.
+    pydantic generates `patternProperties`, which does not reject keys that fail to match the pattern.
     """
     for value in schema.values() if isinstance(schema, dict) else schema:
         if isinstance(value, dict | list):

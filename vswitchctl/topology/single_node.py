@@ -1,8 +1,7 @@
-"""Check a change to a single node without validating the whole topology again.
+"""Check a change to a single VM or namespace without validating the whole topology again.
 
-The normal checks run on a reduced topology. That topology contains the changed node, the endpoints that may
-conflict with the node, and all nodes that are not endpoints. The checks run once with the change and once
-without the change. Only the errors that the change adds are reported.
+For speed, validation runs on a copy of the topology without the unrelated VMs and namespaces. The copy is
+validated before and after the change, and only new errors are reported.
 """
 
 from __future__ import annotations
@@ -38,10 +37,10 @@ from vswitchctl.topology.validate import issues
 
 
 def build_node_change(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
-    """Return the change set that adds or replaces a node, with all implied interfaces and links.
+    """Return the changes that add or replace one node, including its implied interfaces and links.
 
-    A new node is marked `standalone`. Raise UserError if an interface has no link and its bridge cannot be
-    chosen automatically.
+    A new node is marked `standalone`, so that applying a topology file does not delete it. Raise UserError if
+    an interface has no link and its bridge cannot be chosen automatically.
     """
     node, existing = document.node, topology.nodes.get(name)
     if existing is not None and not isinstance(existing, EndpointNode):
@@ -69,8 +68,7 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument) -> 
             f"the link {' - '.join(unrelated_link.ends)} does not connect to node '{name}'",
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
-    # Validate the node as part of a small topology. This step adds the interfaces and links that 'trunk: all'
-    # and VLAN interfaces imply.
+    # Building a small topology adds the interfaces and links that 'trunk: all' and VLAN interfaces imply.
     switches = {end: topology.nodes[end] for link in links for end in link.ends if end in topology.nodes}
     expanded = Topology.model_validate(
         {
@@ -109,7 +107,10 @@ def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link
 
 
 def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ...]:
-    """Return the errors that the change of one node adds to a valid topology. The paths refer to `after`."""
+    """Return the new validation errors that are caused by changing one node of a valid topology.
+
+    The error locations refer to the changed topology.
+    """
     names = _find_nodes_sharing_addresses(before, after, name) | _related_by_keys(after, name)
     former, part = reduce_to_endpoints(before, names), reduce_to_endpoints(after, names)
     errors = list(_errors(part, after, name))
@@ -121,11 +122,12 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
 
 
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
-    """Yield the errors of a reduced topology, each with a key for comparing errors between versions.
+    """Validate a subset of a topology, and yield (comparison key, error) for each error.
 
-    The key identifies a link by name, because the link's index can differ between versions.
+    The key is used to recognize the same error before and after a change. The key identifies a link by name,
+    because a change can renumber the links.
     """
-    # Mark the nodes that the reduced topology omits, so that the checks do not report them as unknown.
+    # List the nodes that were omitted for speed, so that validation does not report them as unknown.
     left_out = frozenset(f"nodes/{node}" for node in whole.nodes if node not in part.nodes and node != name)
     for issue in issues(part, left_out):
         path = issue.path
@@ -138,10 +140,10 @@ def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[
 
 
 def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
-    """Return the path under which an issue of a link is reported.
+    """Return the location to show to the user for an error in a link.
 
-    A link of the changed node is reported at its interface. The link's number in the stored topology would
-    mean nothing to the user, because the file may have only a `bridge` key.
+    If the link belongs to the node `name`, the location is the node's interface. An index into `links` would
+    not help, because the user may have written only `bridge: NAME`.
     """
     for end in link.ends:
         node, interface = split_end(end)
@@ -151,7 +153,10 @@ def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
 
 
 def reduce_to_endpoints(topology: Topology, names: Collection[str]) -> Topology:
-    """Return a copy of the topology that omits each endpoint not in `names`, and its links."""
+    """Return a copy of the topology in which only the VMs and namespaces in `names` remain.
+
+    Bridges and other infrastructure nodes are kept. The links of the removed nodes are dropped.
+    """
     nodes = {
         name: node
         for name, node in topology.nodes.items()
@@ -167,15 +172,17 @@ def reduce_to_endpoints(topology: Topology, names: Collection[str]) -> Topology:
 
 
 def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) -> frozenset[str]:
-    """Return the changed node and the nodes that share one of its old or new IP or MAC addresses."""
+    """Return the node `name` and all nodes that have an IP or MAC address in common with it.
+
+    The node's addresses before and after the change are both considered.
+    """
     node_addresses = {
         key
         for topology in (before, after)
         for _, key in _list_node_addresses(topology, [name] if name in topology.nodes else [], derived=True)
     }
     # Generated MAC addresses are derived from unique names, so they do not collide with each other.
-    # Generating the addresses of all endpoints is slow, and is needed only if the node declares a MAC address
-    # with the prefix of generated addresses.
+    # Computing all generated MACs is slow, so do it only if the node declares a MAC with their prefix.
     nodes = [topology.nodes.get(name) for topology in (before, after)]
     derived = any(
         (interface.mac or text).startswith(DERIVED)
@@ -196,7 +203,10 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:
-    """Return the nodes that the given node refers to, and the nodes that refer to the given node."""
+    """Return the nodes that are related to the node `name` by a setting that names an interface.
+
+    References count in both directions.
+    """
     related: set[str] = set()
     for path, end in endpoint_references(topology):
         if path[0] == "nodes" and name in (pair := (str(path[1]), split_end(end)[0])):

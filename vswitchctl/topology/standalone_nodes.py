@@ -1,6 +1,6 @@
-"""Preserve standalone nodes when a topology file is applied that does not declare them.
+"""Keep individually added VMs and namespaces when a topology file is applied.
 
-A standalone node is a node that was added individually, not through the topology file.
+These nodes are called standalone nodes, because the topology file does not declare them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,10 @@ from vswitchctl.model.topology import EndpointNode, Topology, split_end
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
-    """Return the names of the individually added nodes that are in `former` but not in `topology`."""
+    """Return the names of the nodes to carry over from the previous version of a topology.
+
+    These nodes were added individually, and the new topology file does not declare them.
+    """
     nodes = former.nodes.items() if former is not None and former.nodes is not topology.nodes else ()
     return tuple(
         name
@@ -21,9 +24,9 @@ def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, 
 
 
 def with_standalone_nodes(topology: Topology, former: Topology | None) -> Topology:
-    """Return `topology` with its missing standalone nodes and their links copied from `former`.
+    """Return the topology plus the nodes that were added individually, outside the topology file.
 
-    A standalone node is a node that was added individually, not through the topology file.
+    The nodes and their links are copied from `former`, the previous version of the topology.
     """
     names = frozenset(standalone_nodes(topology, former))
     if former is None or not names:

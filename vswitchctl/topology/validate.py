@@ -69,16 +69,16 @@ def assemble(source: Source) -> Document:
 
 
 def _merge_findings(source: Source, findings: Iterable[Finding]) -> list[Finding]:
-    """Return the errors and warnings from reading the file, followed by `findings`.
+    """Combine the errors and warnings from parsing a file with those from validating it.
 
-    An entry of `findings` is omitted if the reader has already reported the same line and path.
+    A validation message is dropped if the parser has already reported the same line and key.
     """
     reported = {(finding.line, finding.path) for finding in source.findings}
     return source.findings + [finding for finding in findings if (finding.line, finding.path) not in reported]
 
 
 def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:
-    """Yield (entity path, path in the document) for each route, floating IP and port forward of a router."""
+    """Yield (ID, key path in the file) for each route, floating IP and port forward of a router."""
     for index in range(len(router.routes)):
         yield f"routers/{name}/{index + 1}", ("routers", name, "routes", index)
     for number, address in enumerate(router.floating, 1):
@@ -88,11 +88,11 @@ def _router_rules(name: str, router: Router) -> Iterator[tuple[str, Path]]:
 
 
 def entity_sources(topology: Topology, place: Callable[[Path], Place]) -> dict[str, str]:
-    """Map the path of each entity to the 'file:line' at which the entity is declared.
+    """Map the ID of each topology object to the 'file:line' at which the object is declared.
 
-    Examples of paths are 'nodes/web1', 'interfaces/web1:eth0', 'links/a--b' and 'topology'. ACL rules and the
-    routes of routers are numbered from 1, as in 'acls/web/3'. The path of a port group includes its network,
-    as in 'networks/web/db'.
+    Examples of IDs are 'nodes/web1', 'interfaces/web1:eth0', 'links/a--b' and 'topology'. ACL rules and
+    routes are numbered from 1, as in 'acls/web/3'. The ID of a port group includes its network, as in
+    'networks/web/db'.
     """
     sources = {"topology": str(place(("name",)))}
     for section in ("hosts", "tenants", "networks", "nodes"):
@@ -172,7 +172,7 @@ BASE_CHECKS: Final = CheckHooks(
 
 @cache
 def all_checks() -> CheckHooks:
-    """Return the base checks together with the checks of all features."""
+    """Return all validation checks: the general checks and the checks of features such as NAT."""
     all_hooks = (BASE_CHECKS, *load_hooks(CheckHooks).values())
     return CheckHooks(
         layout=tuple(check for hooks in all_hooks for check in hooks.layout),
@@ -184,7 +184,7 @@ def all_checks() -> CheckHooks:
 def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator[Issue]:
     """Run all checks on a topology and yield their errors and warnings.
 
-    `broken` lists the entities that were left out of `topology` because they are malformed.
+    `broken` names the malformed objects that were dropped from the topology, such as 'nodes/web1'.
     """
     try:
         topology = with_chosen_addresses(topology)
@@ -237,13 +237,13 @@ def validate(
 
 
 class _CachingValidator:
-    """A validator that caches its last result, and checks only the changed parts of the next topology.
+    """A validator that caches its last result, to avoid checking an unchanged topology again.
 
-    The cache helps because a plan validates a document twice, for errors and for warnings, and an apply of
-    the same document usually follows. If only groups and ACLs have changed, only their checks run again.
+    The `plan` command validates a topology twice, and `apply` usually follows with the same topology. If only
+    groups and ACLs have changed, only their checks run again.
 
-    The checks in `CheckHooks.tightened` reject values that an earlier release accepted. This validator
-    reports such values as warnings, and `new_value_errors` refuses the values that are not already stored.
+    Some values were valid in an earlier release but are now invalid. This validator only warns about them.
+    `new_value_errors` rejects them if they are newly added.
     """
 
     def __init__(self) -> None:
@@ -274,8 +274,7 @@ class _CachingValidator:
             yield from issues(topology)
             return
         subject = Subject(complete)
-        # Compute the cache key again after assigning automatic addresses, because the assignment also depends
-        # on the addresses that groups and ACLs name.
+        # Hash again with the assigned IP addresses, because groups and ACLs influence the assignment.
         if complete is not topology:
             layout = _hash_content(self._halves.layout(complete))
         cached = self._cached_layout_issues
@@ -296,7 +295,7 @@ validate_submitted: Final = _CachingValidator()
 
 
 def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:
-    """Return the errors and warnings of the checks that read ACLs and groups."""
+    """Run only the checks that involve ACLs and groups, and return the errors and warnings."""
     return sort_findings(
         finding_at(issue, place(issue.path)) for issue in _found(all_checks().policy, subject)
     )
@@ -305,9 +304,10 @@ def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[F
 def validate_edit(
     topology: Topology, known: Topology | None, place: Callable[[Path], Place] = lambda _: Place("topology")
 ) -> tuple[Finding, ...]:
-    """Return the errors, but not the warnings, of a topology that replaces the valid topology `known`.
+    """Validate an edited topology and return its errors, without warnings.
 
-    If only ACLs and groups have changed, run only the checks that these changes can affect.
+    `known` is the valid version before the edit. If only ACLs and groups have changed, unrelated checks are
+    skipped.
     """
     if known is None or not shares_layout(topology, known):
         topology = with_standalone_nodes(topology, known)
@@ -332,10 +332,10 @@ def validate_edit(
 def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Return errors for newly added values that only an earlier release would have accepted.
+    """Return the errors from the validation rules that are stricter than in earlier releases.
 
-    The errors come from `CheckHooks.tightened`. An error is omitted if a stored version of the topology
-    already has the same error.
+    An error is omitted if a stored version of the topology already has the same error. Existing topologies
+    thus remain usable after an upgrade.
     """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
     for stored in stored_versions() if errors else ():
@@ -359,7 +359,7 @@ def _same_layout(topology: Topology, known: Topology) -> bool:
 
 
 def policy_subject(topology: Topology, stored: Topology) -> Subject:
-    """Return a `Subject` that limits the checks to the ACLs and groups that differ from `stored`."""
+    """Prepare a validation run that covers only the ACLs and groups that differ from `stored`."""
     changed = set[tuple[str, str]]()
     for section in POLICY_SECTIONS:
         new, old = getattr(topology, section), getattr(stored, section)
@@ -368,5 +368,5 @@ def policy_subject(topology: Topology, stored: Topology) -> Subject:
 
 
 def finding_at(issue: Issue, at: Place) -> Finding:
-    """Convert an `Issue` to a `Finding` by adding the file name and line number."""
+    """Return a validation error or warning with its file name and line number added."""
     return Finding(issue.severity, at.file, at.line, path_text(issue.path), issue.message, issue.remedy)

@@ -23,10 +23,11 @@ class MergedTopology(NamedTuple):
 
 
 def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> MergedTopology:
-    """Merge the imported topologies in `parts`, which is keyed by host, into one topology.
+    """Merge the topologies that were imported from several hosts into one topology.
 
-    If `plug` is true, each host on a LAN gets a bridge that is linked to the LAN and to the NICs that use the
-    LAN. If `plug` is false, applying the result changes nothing.
+    `parts` maps each host to its topology. By default, the result only describes the existing setup, so
+    applying it changes nothing. If `plug` is true, each host on a physical LAN gets a new bridge that
+    connects its VMs to the LAN.
     """
     site = _SiteBuilder(plug)
     for host, part in parts.items():
@@ -61,9 +62,9 @@ class _PhysicalLan:
 
 @dataclass
 class _SiteBuilder:
-    """Builds the merged topology of all imported hosts.
+    """Builds one topology from the topologies that were imported from several hosts.
 
-    `on_lan` maps (host, imported network name) to the name of the shared network in the merged topology.
+    A VLAN that spans several hosts becomes one network. `on_lan[host, old_name]` is the name of that network.
     """
 
     plug: bool
@@ -91,9 +92,9 @@ class _SiteBuilder:
                 self.on_lan[host, network] = lan.networks[tag]
 
     def _find_lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
-        """Return a LAN of other hosts that carries any of the VLANs in `tags`, or None.
+        """Return a physical LAN that was found on another host and has a VLAN in `tags`, or None.
 
-        If several LANs match, prefer a LAN to which another host connects through a device of the same name.
+        If several LANs match, prefer the LAN on which a host uses the same interface name, such as 'eth1'.
         """
         candidates = [
             lan
@@ -112,10 +113,10 @@ class _SiteBuilder:
         return name
 
     def lan_nodes(self) -> dict[str, Any]:
-        """Return the LAN nodes of the merged topology.
+        """Return a topology node for each physical LAN that the import has found.
 
-        If `plug` is set, also link each host's bridge to its LANs. A host whose device name differs from the
-        most common name gets a separate uplink node.
+        If `plug` is set, link each host's bridge to its LANs. A host gets its own uplink node if its
+        interface name is unusual, for example 'eth2' while most hosts use 'eth1'.
         """
         nodes: dict[str, Any] = {}
         for lan in self.lans:

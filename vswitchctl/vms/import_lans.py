@@ -12,10 +12,10 @@ MAX_NAME_LENGTH = 63
 
 
 def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
-    """Return the topology with a LAN node for each device that has VLAN devices in imported bridges.
+    """Return the imported topology with a node added for each physical LAN of the host.
 
-    `uses` describes how each device of the host is used. The new nodes have no links, so applying them
-    changes nothing.
+    For example, if the VLAN device eth0.100 is a port of an imported Linux bridge, eth0 leads to a LAN. The
+    new nodes have no links, so applying them changes nothing on the host.
     """
     networks = {name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)}
     nodes = dict(topology.nodes)

@@ -1,8 +1,8 @@
-"""Import the existing VMs and Linux bridges of a host as a topology that changes nothing if applied.
+"""Describe the existing VMs and Linux bridges of a host as a topology.
 
-Each Linux bridge that vswitchctl does not manage becomes an external node, and is linked to its NICs. A NIC
-on an unmanaged Open vSwitch bridge is declared without a link, because a link to a managed bridge would move
-the NIC there.
+Applying the imported topology changes nothing on the host. Existing Linux bridges are marked `external`, and
+their NICs stay linked to them. NICs on existing Open vSwitch bridges are imported without links, because a
+link would move the NIC to a bridge that vswitchctl manages.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def discover(
 
 
 def _is_valid_domain_name(name: str) -> bool:
-    """Return whether a domain name is a valid value for the `domain` key of a topology (`DomainName`)."""
+    """Return whether the name of a libvirt domain uses only characters that a topology file allows."""
     return name.isprintable() and name == name.strip() and "/" not in name
 
 
@@ -82,10 +82,10 @@ class _Draft:
     network_of: dict[str, str] = field(default_factory=dict)
     macs: set[tuple[str, str]] = field(default_factory=set)
     vlans: dict[str, dict[str, int]] = field(default_factory=dict)
-    """Maps each Open vSwitch bridge to the networks of its VLAN-tagged NICs, each with its VLAN tag."""
+    """The VLANs found on existing Open vSwitch bridges. `vlans[bridge][network]` is the VLAN tag."""
 
     def linux_bridge(self, bridge: str) -> None:
-        """Add a bridge as a node with a network, unless its name is invalid in a topology."""
+        """Import a Linux bridge and add a network for it. Skip the bridge if its name is not allowed."""
         if node_name(bridge) != bridge:
             return
         libvirt_network = next((net for net in self.domains.networks if net.bridge == bridge), None)
@@ -131,13 +131,15 @@ class _Draft:
         }
 
     def _locate_nic(self, nic: DomainInterface) -> tuple[str, str, dict[str, Any]]:
-        """Return a NIC's network, its Linux bridge ('' for none), and additional keys for its interface."""
+        """Find where a NIC is attached, and return (network, Linux bridge, extra interface settings).
+
+        The bridge is '' if the NIC is not on an imported Linux bridge.
+        """
         if nic.type not in TAP_INTERFACE_TYPES:
             extra_keys = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
             return self._shared_network(BYPASS_NETWORK), "", extra_keys
         ovs_bridge, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
-        # Prefer the bridge that the NIC is attached to now. Use the domain XML only if the NIC has no TAP
-        # device.
+        # Use the current bridge of the NIC's TAP device, or the domain XML if there is no TAP device.
         bridge = (
             self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._bridge_from_xml(nic)
         )

@@ -43,7 +43,10 @@ from vswitchctl.vms.import_lans import with_lans
 from vswitchctl.vms.import_topology import discover
 
 AUTOSTART_TIMEOUT = scaled(1.0)
-"""`doctor` waits this many seconds for libvirt's autostart settings, then uses the cached settings."""
+"""The number of seconds that `vswitchctl doctor` waits for libvirt to report its autostart settings.
+
+After this timeout, the cached settings are used.
+"""
 
 
 class VmService:
@@ -63,12 +66,15 @@ class VmService:
         return tuple(sorted((*views, *snapshot.undefined(states)), key=lambda view: (view.domain, view.uuid)))
 
     def networks(self) -> tuple[LibvirtNetworkView, ...]:
-        """Return the libvirt networks and the Linux bridges that vswitchctl does not manage."""
+        """Return all libvirt networks, followed by the host's remaining unmanaged Linux bridges."""
         self.libvirt().refresh()
         return tuple(self._look().networks())
 
     def discover(self, name: str, tenant: str) -> Topology:
-        """Import the VMs that no topology declares as a new topology that changes nothing if applied."""
+        """Build a new topology from the existing VMs that are not yet part of any topology.
+
+        The topology describes the current setup, so applying it changes nothing.
+        """
         snapshot = self._look()
         taken = {
             VifKey(key.domain, nic_of(key.mac))
@@ -111,7 +117,7 @@ class VmService:
         self.libvirt().detach(domain, mac, config=config)
 
     def findings(self) -> Iterator[FindingView]:
-        """Return the `doctor` results for the differences between the declared VMs and libvirt's domains.
+        """Compare the VMs in the topologies with libvirt, and return problems for `vswitchctl doctor`.
 
         Raise RetryableError if the state of the host cannot be read at the moment.
         """
@@ -205,7 +211,10 @@ class _VmSnapshot:
         ]
 
     def _declaration(self, domain: Domain, mac: str) -> _DeclaredInterface | None:
-        """Find a NIC's declaration by its domain's UUID, or by the domain's name if the name is unique."""
+        """Return the topology interface that declares a VM's NIC, or None.
+
+        The VM is matched by UUID, or by name if no other VM has the same name.
+        """
         declared = self.declared.get(VifKey(domain.uuid, mac))
         if declared is None and self._names[domain.name] == 1:
             declared = self.declared.get(VifKey(domain.name, mac))
@@ -260,7 +269,7 @@ class _VmSnapshot:
         return self._refusal(view, domain) if declared is None else _declared_nic(view, declared, states)
 
     def _refusal(self, view: NicView, domain: Domain) -> NicView:
-        """Return the view of a NIC, with the reason added if the NIC was not allowed to join its network."""
+        """Add the reason to a NIC's status if the NIC was refused by its network, and return the status."""
         for uuid, owner, reason in self._refused:
             if uuid == domain.uuid and view.mac in reason:
                 fields = {"topology": owner.topology, "entity": owner.entity, "reason": reason}
@@ -279,7 +288,7 @@ class _VmSnapshot:
         return managed or foreign or self.netlink.taps.get(device, "")
 
     def networks(self) -> Iterator[LibvirtNetworkView]:
-        """Yield the libvirt networks, and then the other Linux bridges that vswitchctl does not manage."""
+        """Yield all libvirt networks, followed by the host's remaining unmanaged Linux bridges."""
         for network in self.domains.networks:
             yield self._network(network)
         libvirt_bridges = {network.bridge for network in self.domains.networks}

@@ -1,7 +1,7 @@
 """Adjust the graph of switches so that traffic avoids the tunnels that hosts report as failed.
 
-Hosts that disagree about the working links could forward a broadcast in a loop. A host therefore acts on its
-own report only after the report is in the intent database, which all hosts read.
+Hosts that disagree about the working links could forward a broadcast in a loop. A host therefore avoids a
+failed tunnel only after the failure is recorded in the database that all hosts share.
 """
 
 from __future__ import annotations
@@ -14,15 +14,17 @@ Trunk = tuple[str, str, int]
 """A link between two switches, as (switch, switch, cost). The two names are sorted."""
 
 FailedLinks = frozenset[tuple[str, str]]
-"""The failed links, each as a sorted pair of names.
+"""A set of failed tunnels and uplinks.
 
-A pair names either the two bridges of a failed tunnel, or a bridge and its uplink that is down.
+A tunnel is identified by the names of its two bridges. An uplink is identified by its own name and the name
+of its bridge. Each pair of names is sorted.
 """
 
 NONE_FAILED: Final[FailedLinks] = frozenset()
-"""The shared empty set of failed links.
+"""The empty set that means that no link has failed.
 
-Some caches compare their arguments by identity, and CPython creates a new object for each `frozenset()` call.
+Use this constant instead of `frozenset()`. Each `frozenset()` call creates a new object, which would miss the
+caches that compare their arguments by identity.
 """
 
 FAILED_LINK_PENALTY = 1 << 24
@@ -33,15 +35,15 @@ the graph and is used if there is no backup path, because the link may still be 
 """
 
 MAX_RELAYS = 2
-"""The maximum number of relay bridges for a bridge that cannot reach all other bridges of its overlay."""
+"""The maximum number of bridges that relay traffic for a bridge with failed tunnels."""
 
 
 def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLinks) -> tuple[Trunk, ...]:
     """Return the links between switches, adjusted so that shortest paths avoid the failed links.
 
-    An overlay represents tunnels between all of its bridges. A bridge that reaches only some of the other
-    bridges is removed from the overlay. That bridge is instead linked to a few reachable bridges, which relay
-    its traffic.
+    An overlay is a full mesh of tunnels between bridges. If the tunnel between bridges A and B fails, one of
+    the two is removed from the mesh. The removed bridge is linked to a few bridges that it can still reach,
+    and these bridges relay its traffic.
     """
     members: dict[str, dict[str, int]] = defaultdict(dict)
     links = list[Trunk]()

@@ -51,13 +51,14 @@ def network_mtus(topology: Topology) -> Mapping[str, int]:
 
 
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
-    """Return a function that finds the networks for which routed packets can be too large.
+    """Return a function that finds where routing leads from a larger MTU to a smaller MTU.
 
-    The function accepts the name of a host or remote switch. Its result maps each affected network to the
-    maximum size of the packets that this host or switch can route into the network.
+    The function accepts the name of a host or remote switch. It maps each affected destination network to the
+    largest packet size that can be routed into that network. The outside network of a NAT router also counts
+    as a destination.
 
-    A network is affected if another network of the same router is present on the host and allows larger
-    packets. The outside network of a NAT router can be affected in the same way.
+    For example, if a host routes from network A (MTU 9000) to network B (MTU 1500), the result is {'B':
+    1500}.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
@@ -105,9 +106,10 @@ def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, st
 
 
 def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
-    """Return the network with the largest MTU among the networks that share the interface's NIC.
+    """Return the network with the largest MTU among all VLANs on the NIC of a VM interface.
 
-    Only this network limits the NIC's MTU, because the VM sets the MTU of each VLAN interface separately.
+    The NIC's untagged network is included. The NIC's MTU must fit only the returned network, because the VM
+    can set a smaller MTU on each VLAN interface.
     """
     nic = nic_of(interface)
     networks = (sibling.network for name, sibling in node.interfaces.items() if nic_of(name) == nic)
@@ -115,7 +117,7 @@ def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int
 
 
 def find_mtu_problems(topology: Topology, mtu: Callable[[VifKey], int]) -> Iterator[tuple[str, str, str]]:
-    """Yield (entity path, message, remedy) for each VM interface whose MTU is too large for its network.
+    """Yield (interface, message, remedy) for each VM interface whose MTU exceeds its network's MTU.
 
     The function `mtu` returns the MTU of a NIC, or 0 if the MTU is unknown.
     """
@@ -131,10 +133,10 @@ def find_mtu_problems(topology: Topology, mtu: Callable[[VifKey], int]) -> Itera
 
 
 class _Tunnels(NamedTuple):
-    """The facts about a topology's tunnels that determine the path MTUs.
+    """The data that is needed to reduce the MTU of networks that cross tunnels.
 
-    `left` is the largest MTU that fits all tunnels. `hosts` maps each network to the hosts on which the
-    network has an endpoint or an uplink.
+    - `left` is the MTU that remains inside the smallest tunnel.
+    - `hosts` maps each network to the hosts on which the network has an endpoint or an uplink.
     """
 
     left: int
@@ -164,7 +166,7 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
 
 
 _LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
-"""The cached result of `_find_tunnels`. The compiler needs the result for both devices and flows."""
+"""A cached version of `_find_tunnels`, whose result is needed to compute both devices and flows."""
 
 
 def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:
@@ -174,7 +176,7 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
         return declared
     routers, router_hosts = router_of(topology), defaultdict[str, set[str]](set)
     for name, router in routers.items():
-        # A router may name a network that was left out of the topology because the network is malformed.
+        # The network may be missing, because malformed networks are dropped during validation.
         router_hosts[router].update(tunnels.hosts.get(name, ()))
     for name, nat_routers in group_routers_by_outside_network(topology).items():
         for router in nat_routers:

@@ -1,7 +1,8 @@
-"""Find the connected components (partitions) of each network, reading each link only once.
+"""Find out which switches of each network can reach each other.
 
-Every network may use all Open vSwitch bridges and overlays, so the components of these nodes are computed
-once. Each network then adds only its own Linux bridges and physical LANs.
+A group of connected switches is called a partition. All networks share the Open vSwitch bridges and the
+tunnels, so their connections are computed only once. The Linux bridges and physical LANs are then added
+separately for each network.
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from vswitchctl.topology.graph.paths import LinkIndex
 
 
 class Partitions:
-    """The numbered partitions of each network. A partition is a set of switches that reach each other.
+    """Finds the partitions of each network. A partition is a set of switches that reach each other.
 
-    `backbone` maps each Open vSwitch bridge and overlay to its partition number, ignoring any connections
-    through Linux bridges and physical LANs.
+    The attribute `backbone` gives each Open vSwitch bridge and overlay a partition number. These numbers
+    ignore any connections through Linux bridges and physical LANs.
     """
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
@@ -39,9 +40,10 @@ class Partitions:
         self.backbone = _number_partitions(components(edges, backbone))
 
     def part_of(self, network: str) -> Callable[[str], int | None]:
-        """Return a function that maps a switch to the number of its partition in the network.
+        """Return a function that identifies the group of connected switches to which a switch belongs.
 
-        The function returns None for a switch that cannot carry the network.
+        Two switches get the same number if they can reach each other in the network. A switch that cannot
+        carry the network gets None.
         """
         linux, members = self._linux.get(network, ()), self._links.members(network)
         if not linux and not members:
@@ -62,9 +64,10 @@ class Partitions:
         return part
 
     def _find_neighbors(self, linux: str) -> Iterator[str | int]:
-        """Yield the neighbors of a Linux bridge that can carry the bridge's network.
+        """Yield the switches that are linked to a Linux bridge and can carry its network.
 
-        For another Linux bridge, yield its name. For an Open vSwitch bridge, yield its partition number.
+        A neighboring Linux bridge is yielded by name. A neighboring Open vSwitch bridge is yielded as the
+        number of its connected component.
         """
         for neighbor in self._neighbors.get(linux, ()):
             if neighbor in self.backbone:
@@ -73,10 +76,10 @@ class Partitions:
                 yield neighbor
 
     def __call__(self, network: str) -> tuple[frozenset[str], ...]:
-        """Return the partitions of a network, each as a set of the names of endpoints and switches.
+        """Return the connected components of a network, each as a set of endpoint and switch names.
 
-        A fully connected network has at most one partition. An Open vSwitch bridge is listed only if it has
-        an endpoint or an uplink in the network.
+        More than one component means that the network is split. An Open vSwitch bridge is listed only if it
+        has an endpoint or an uplink in the network.
         """
         part, partitions = self.part_of(network), defaultdict[int, set[str]](set)
         for end, switch in self._links.attached.get(network, {}).items():

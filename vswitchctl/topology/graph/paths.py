@@ -1,23 +1,23 @@
 """Compute the forwarding paths and the spanning tree of each network, using networkx.
 
-In this module, a *switch* is an Open vSwitch bridge, a Linux bridge or an overlay. Unicast frames to a
-declared endpoint follow the path with the lowest cost. Broadcasts and frames to undeclared addresses follow
-the network's spanning tree, so a topology may contain loops.
+In this module, a *switch* is an Open vSwitch bridge, a Linux bridge or an overlay (a full mesh of tunnels).
+Unicast frames to a declared endpoint follow the path with the lowest cost. Broadcasts and frames to
+undeclared addresses follow the network's spanning tree, so a topology may contain loops.
 
-Linux bridges learn MAC addresses and do not handle VLAN tags, so two rules apply. First, frames reach a Linux
-bridge only over links of the tree. Second, the tree enters each connected group of Linux bridges through a
-single link if possible. If the group is the only connection between two parts of the network, the network's
-unicast frames also follow the tree. Otherwise, a Linux bridge would see the same source address on two ports.
+Linux bridges learn MAC addresses and do not handle VLAN tags. A Linux bridge must not see the same source
+address on two ports, so these rules apply:
+- Frames reach a Linux bridge only over links of the spanning tree.
+- If possible, the tree enters each connected group of Linux bridges through a single link.
+- If Linux bridges are the only path between two Open vSwitch bridges, all unicasts follow the tree.
 
-An overlay is not a real device, because its bridges send to each other directly. A bridge does not flood a
-frame from the overlay back into the overlay, because the other bridges have already received the frame.
+The bridges of an overlay send to each other directly. A frame from the overlay is never flooded back into the
+overlay (split horizon), because every bridge has already received the frame.
 
 A physical LAN connects all switches that have an uplink to the LAN. See `physical_lans.py`.
 
-A packet is routed on the first bridge that it enters. Each network of a router therefore has paths from every
-bridge at which any of the router's networks enters. Only unicast frames use these additional paths. If a
-network has virtual IPs, its tree also reaches all of these bridges, because the bridges learn the location of
-a virtual IP from announcements.
+A packet is routed on its ingress bridge. Each routed network therefore has unicast paths from all ingress
+bridges of its router. If a network has virtual IPs (VRRP), its broadcasts reach these bridges too, so that
+the bridges can learn where each virtual IP is.
 """
 
 from __future__ import annotations
@@ -54,11 +54,11 @@ Hop = tuple[str, str]
 
 @cache
 def _graph_type() -> type[nx.Graph]:
-    """Return a networkx graph class whose instances are freed without the cyclic garbage collector.
+    """Return a networkx graph class without reference cycles, to prevent a memory leak.
 
-    A normal networkx graph caches views that refer back to the graph. The compiler pauses the garbage
-    collector, and afterwards exempts all existing objects from collection. With normal graphs, the daemon
-    would therefore leak some graphs whenever a node is added.
+    A normal networkx graph contains reference cycles, so only Python's garbage collector can free it. The
+    daemon pauses the collector while it compiles a topology, and then exempts all existing objects from
+    collection. Normal graphs would therefore leak whenever a node is added.
 
     The class is created on first use, so that importing this module does not import networkx.
     """
@@ -108,10 +108,10 @@ class Forwarding:
 
 
 class Neighbour(NamedTuple):
-    """A switch at the other end of a link.
+    """An adjacent switch to which frames can be forwarded.
 
-    `mesh` names the overlay through which the switch is reached, and is empty for a direct link. `flood` is
-    true if broadcasts are sent to the switch.
+    - `mesh` names the tunnel overlay that leads to the switch, and is empty for a direct link.
+    - `flood` is true if broadcasts are sent to the switch.
     """
 
     switch: str
@@ -126,19 +126,17 @@ def pair(a: str, b: str) -> Hop:
 
 @dataclass(frozen=True, slots=True)
 class LinkIndex:
-    """An index of a topology's links, built once for all of its networks.
+    """Lookup tables for computing forwarding paths, built once from the links of a topology.
 
-    - `attached` maps a network and one of its linked endpoints or uplinks to the switch at that link.
+    - `attached[network][name]` is the switch to which an endpoint or an uplink is linked.
     - `switches` contains the sorted names of all bridges and overlays.
     - `trunks` contains the sorted links between switches, each as (switch, switch, cost).
-    - `routers` maps each network to its router. For the outside network of a NAT router, the value comes from
-      `routing.outer_router`.
-    - `entries` maps each router to the Open vSwitch bridges at which frames of its networks enter.
+    - `routers[network]` is the network's router. A NAT outside network has a pseudo-router.
+    - `entries[router]` contains the Open vSwitch bridges at which the router's traffic enters.
     - `floating` contains the networks that have virtual IPs.
-    - `lans` maps a network and one of its uplinks to the physical LAN behind the uplink.
+    - `lans[network][uplink]` is the physical LAN behind the uplink.
     - `failed` contains the failed tunnels and uplinks, as sorted pairs of names.
-    - `network_entries` maps each network to the Open vSwitch bridges to which its endpoints, uplinks and
-      Linux bridges are linked.
+    - `network_entries[network]` contains the Open vSwitch bridges at which the network's traffic enters.
     """
 
     attached: Mapping[str, Mapping[str, str]]
@@ -160,11 +158,11 @@ class LinkIndex:
         return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
     def members(self, network: str) -> Mapping[Hop, str]:
-        """Map each pair (switch, LAN) of a network to the uplink that connects the switch to the LAN.
+        """Return the uplink that each switch uses to reach a physical LAN, keyed by (switch, LAN).
 
-        If there are several such uplinks, the first working uplink in name order is chosen.
+        If a switch has several uplinks to one LAN, the first working uplink in name order is chosen.
         """
-        # Cache the result, because the checks call this method once for each uplink of the network.
+        # Cache the result, because validation calls this method once for each uplink of the network.
         if network not in self._members:
             self._members[network] = self._find_members(network)
         return self._members[network]
@@ -183,7 +181,7 @@ class LinkIndex:
 SWITCH_TYPES = frozenset({Bridge, LinuxBridge, Overlay})
 """The node types that count as switches when paths are computed.
 
-A lookup of `type(node)` in this set replaces `isinstance`, which is slow for the many nodes of other types.
+Testing `type(node) in SWITCH_TYPES` is faster than `isinstance` for the many nodes that are not switches.
 """
 
 
@@ -270,9 +268,9 @@ def forwarding(
 ) -> Forwarding:
     """Compute the unicast paths and the broadcast tree of one network.
 
-    Equal topologies always give equal results. To avoid indexing the links again for each network, pass the
-    result of `wires(topology)` as `links`. `further` lists additional switches that must carry the network
-    although they have no endpoint in the network.
+    The result is deterministic. `links` is an optional index of the links, which saves time if several calls
+    share it. `further` lists switches that must carry the network although they have no endpoint in the
+    network.
     """
     links = links or wires(topology)
     attached = links.attached.get(network, {})
@@ -324,7 +322,7 @@ def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
 
 
 def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, frozenset[str]]:
-    """Map each switch to the uplinks through which its frames of this network reach physical LANs."""
+    """Map each switch to the uplinks that carry its traffic to physical LANs, for one network."""
     forest = _spanning_forest(build_network_graph(topology, network, links))
     part, uplinks_by_part = split_forest_at_lans(forest), defaultdict[int, set[str]](set)
     for (switch, lan), uplink in links.members(network).items():
@@ -334,7 +332,7 @@ def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, 
 
 
 def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
-    """Map each overlay to the bridges that are linked to the overlay by a link in `carried`."""
+    """Map each tunnel overlay to its bridges, considering only the links in `carried`."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
         for name, member in ((a, b), (b, a)):
@@ -403,7 +401,7 @@ def joins_by_linux_bridges(topology: Topology, network: str, links: LinkIndex) -
 
 
 def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
-    """Return whether a connected group of Linux bridges has several tree links to Open vSwitch bridges."""
+    """Return whether the spanning tree uses Linux bridges for transit between Open vSwitch bridges."""
     linux = _find_linux_bridges(graph, tree)
     import networkx as nx
 

@@ -1,12 +1,11 @@
 """Represent the physical LANs behind uplinks as vertices in each network's graph.
 
-A LAN connects all switches that have an uplink to the LAN, so a frame that is sent once can reach all of
-these switches. Physical switches learn the port of each MAC address. All frames from one source must
-therefore enter a LAN through the same uplink.
+Several virtual switches can have uplinks to the same LAN. The LAN's physical switches learn the port of each
+MAC address. All frames from one source must therefore enter the LAN through the same uplink.
 
-For this reason, the spanning tree also restricts unicast paths. Removing the LANs splits the tree into parts,
-and each part has at most one uplink to each LAN. A unicast frame may use any link inside a part, but can
-leave the part only through such an uplink.
+For this reason, the spanning tree restricts unicast paths as well as broadcasts. Removing the LANs splits the
+tree into subtrees, each with at most one uplink to each LAN. A unicast frame may use any link between the
+switches of one subtree, but must leave the subtree through an uplink of the spanning tree.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
     import networkx as nx
 
 Lans = Mapping[str, Mapping[str, str]]
-"""A nested mapping from a network and an uplink to the graph vertex of the uplink's physical LAN."""
+"""The physical LAN behind each uplink. `lans[network][uplink]` is a LAN name such as 'lan:office'."""
 
 
 def is_lan(vertex: str) -> bool:
@@ -32,10 +31,12 @@ def is_lan(vertex: str) -> bool:
 
 
 def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> Lans:
-    """Return the physical LAN of each linked uplink that may share its LAN with other uplinks.
+    """Determine which uplinks lead to the same physical LAN, for each network.
 
-    `attached` maps a network and an uplink to the uplink's switch. Uplinks without the key `lan` are assumed
-    to share a LAN if they are on several hosts and use the same VLAN tag for a network.
+    An uplink can name its LAN with the key `lan`. Uplinks without that key are assumed to share a LAN if they
+    are on several hosts and use the same VLAN tag for a network.
+
+    `attached[network][uplink]` is the uplink's switch. Uplinks without a switch are ignored.
     """
     lans = defaultdict[str, dict[str, str]](dict)
     tagged = defaultdict[tuple[str, int], list[str]](list)
@@ -63,7 +64,7 @@ def networks_of(uplink: Uplink) -> Collection[str]:
 
 
 def split_forest_at_lans(forest: nx.Graph) -> Mapping[str, int]:
-    """Map each switch to the number of its connected component after the LANs are removed from the forest."""
+    """Cut the spanning forest at the physical LANs, and map each switch to the ID of its subtree."""
     without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx
 

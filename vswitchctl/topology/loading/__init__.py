@@ -1,1 +1,1 @@
-"""Turn the parsed data of a file into the model, and report each error with its line."""
+"""Convert a parsed topology file to a `Topology` object, and report errors with line numbers."""

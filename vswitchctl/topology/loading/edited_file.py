@@ -56,8 +56,8 @@ class _Span(NamedTuple):
 class _Entries(NamedTuple):
     """ACLs or groups that were parsed separately from the rest of the file.
 
-    `places` holds the position of each entry within the parsed fragment. The first entry is on line 2, after
-    an added section header.
+    `places` holds their line numbers within the parsed fragment. Line 1 of the fragment is the header 'acls:'
+    or 'groups:'.
     """
 
     values: Mapping[str, Any]
@@ -123,9 +123,9 @@ def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:
 
 
 def _find_enclosing_entries(text: str, start: int, end: int) -> _Span | None:
-    """Return the range of the complete ACLs or groups that contain `text[start:end]`.
+    """Widen the edited range `text[start:end]` so that it covers whole ACLs or whole groups.
 
-    Return None if that text is not entirely inside the section `acls` or the section `groups`.
+    Return None if the edit is not entirely inside the section `acls` or the section `groups`.
     """
     head, section = max((text.rfind(f"\n{name}:", 0, start) + 1, name) for name in POLICY_SECTIONS)
     header = _SECTION_HEADER.match(text, head) if head else None
@@ -166,9 +166,10 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 def _replace_entries(
     known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return a copy of `known` in which the entries in `now` replace the entries in `before`.
+    """Return a copy of the ACLs or groups in `known`, updated after an edit of the file.
 
-    An unchanged entry keeps its original object.
+    `before` and `now` are the old and new definitions in the edited lines. The objects of unchanged
+    definitions are reused.
     """
     entries: dict[str, Any] = {}
     first = next(iter(before), None)
@@ -186,9 +187,11 @@ def _replace_entries(
 def _shift_sources(
     sources: Mapping[str, str], gone: Mapping[str, Place], last: int, lines: int
 ) -> dict[str, str]:
-    """Return the 'file:line' locations in `sources`, updated after an edit.
+    """Return the 'file:line' locations in `sources`, corrected for inserted or deleted lines.
 
-    The entries in `gone` are removed. Every location after line `last` moves down by `lines` lines.
+    - `gone` contains the edited ACLs or groups, whose old locations are dropped.
+    - `last` is the last edited line.
+    - `lines` is the number of inserted lines, and is negative after a deletion.
     """
     updated = {name: location for name, location in sources.items() if name not in gone}
     if lines:
@@ -209,9 +212,9 @@ def _common_prefix_and_suffix(some: str, other: str) -> tuple[int, int]:
 
 
 def _find_largest(most: int, holds: Callable[[int], bool]) -> int:
-    """Find by binary search the largest number up to `most` for which `holds` returns true.
+    """Find by binary search the largest n <= `most` for which `holds(n)` is true.
 
-    `holds` must also return true for all smaller numbers.
+    The predicate must be true up to some value of n, and false above that value.
     """
     low = 0
     while low < most:

@@ -15,7 +15,10 @@ from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.similar_names import nearest, suggest_name
 
 ErrorExplanation = tuple[str, str, Path]
-"""A tuple of the error message, the suggested fix, and the keys to append to the error's path."""
+"""A validation error in readable form, as (message, suggested fix, nested keys).
+
+The nested keys, such as ('kind',), locate the error more precisely than pydantic does.
+"""
 
 KINDS: Final[tuple[tuple[type, str], ...]] = (
     (bool, "a boolean"),
@@ -35,7 +38,10 @@ def kind_of(value: Any) -> str:
 
 
 def explain_validation_error(details: ErrorDetails) -> ErrorExplanation:
-    """Return a readable message, a suggested fix and a path suffix for a pydantic error."""
+    """Return a readable message and a suggested fix for a pydantic error.
+
+    The third value lists any nested keys that locate the error more precisely.
+    """
     explain = _EXPLAINERS.get(details["type"])
     return explain(details) if explain else (details["msg"][:1].lower() + details["msg"][1:], "", ())
 
@@ -46,7 +52,7 @@ def _explain_unknown_key(details: ErrorDetails) -> ErrorExplanation:
 
 
 def _example(loc: Path) -> str:
-    """Return the key at an error location with a sample value, such as 'port: 8080'."""
+    """Return an example such as 'port: 8080' that shows how to write a missing or invalid key."""
     keys = declarations_at(loc).keys
     return f"{loc[-1]}: {keys[0].options.placeholder if keys else '...'}"
 
@@ -114,7 +120,7 @@ def _explain_too_short(details: ErrorDetails) -> ErrorExplanation:
 
 
 def _last_key(details: ErrorDetails) -> str:
-    """Return the quoted key whose value has the error."""
+    """Return the name of the key that has the invalid value, quoted for an error message."""
     return shown(next(step for step in reversed(details["loc"]) if isinstance(step, str)))
 
 
@@ -221,9 +227,10 @@ def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
 
 
 _INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""Errors about address ranges contain this example of a private address.
+"""The private address that error messages use as an example of an address range.
 
-The example would be misleading for a router's outside NAT address, so NAT_REMEDY is shown in that case.
+A private address is a misleading example for the outside address of NAT. Errors in a router's `nat` key
+therefore show NAT_REMEDY instead.
 """
 
 NAT_REMEDY: Final = (

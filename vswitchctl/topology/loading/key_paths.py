@@ -1,4 +1,4 @@
-"""Finds the model fields that correspond to a path of keys in a topology file."""
+"""Find the pydantic fields that define a key of a topology file, such as `networks.web.mtu`."""
 
 from __future__ import annotations
 
@@ -11,23 +11,25 @@ from vswitchctl.topology.loading.marked_data import Path
 
 
 class Declarations(NamedTuple):
-    """The model fields and model classes that correspond to a path in a topology file.
+    """The pydantic fields and classes that define one key of a topology file.
 
-    If the kind of a node is unknown, the fields and classes of all node kinds are included.
+    There can be several matches, because all node kinds are considered if a node's `kind` is unknown.
     """
 
     keys: tuple[DeclaredKey, ...] = ()
-    """The model fields that define the last key in the path."""
+    """The pydantic fields that define the key, such as the field `mtu` for `networks.web.mtu`."""
     models: tuple[Model, ...] = ()
-    """The model classes that are allowed for the value at the path."""
+    """The pydantic classes that the key's value may have."""
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
-    """Return the model fields and model classes for a path in a topology file.
+    """Return the pydantic fields and classes for a key path such as ('networks', 'web', 'mtu').
 
-    The result is empty if the path contains an unknown key. If `has_kind` is true, the path contains a node's
-    kind after the node's name, as in pydantic's error locations. The path may omit a list index, because a
-    file may contain a single item instead of a list.
+    The result is empty if the path contains an unknown key. List indexes are optional, because a file may
+    contain a single item instead of a list.
+
+    `has_kind` is true if the path includes the node's kind, as pydantic's error locations do: ('nodes',
+    'web1', 'vm', 'host').
     """
     steps = list(path)
     keys: tuple[DeclaredKey, ...] = ()

@@ -1,4 +1,4 @@
-"""Defines marked data, which consists of dicts and lists that record the source line of each value.
+"""Dicts and lists that remember the source line of each value, for use in error messages.
 
 This module also contains the limits and checks that all file readers share.
 """
@@ -17,13 +17,13 @@ MAX_BYTES = 16 * 2**20
 """A file larger than this limit is rejected before parsing. 10,000 endpoints need about 2 MiB."""
 
 MAX_NODES = 1_000_000
-"""The maximum number of values in a file after YAML aliases are expanded.
+"""The maximum number of data items in a topology file after YAML aliases are expanded.
 
-One endpoint and its link need about 21 values.
+Declaring one endpoint and its link needs about 21 items.
 """
 
 APPROXIMATE_MAX_ENDPOINTS = 45_000
-"""The approximate number of endpoints that a file can contain without exceeding MAX_NODES values."""
+"""The approximate number of endpoints that fit into the largest allowed topology file."""
 
 MAX_DEPTH = 32
 """The maximum nesting depth of a file.
@@ -120,9 +120,9 @@ class Unreadable(Exception):
 
 
 def mark(value: Any, place: Place, depth: int = 0) -> Any:
-    """Convert Python data to MarkedDict and MarkedList objects, with `place` as every file position.
+    """Copy nested data into dicts and lists that record a source line for each value.
 
-    Raise ValueError if the data is nested too deeply.
+    Every value gets the file and line in `place`. Raise ValueError if the data is nested too deeply.
     """
     if depth > MAX_DEPTH:
         raise ValueError(f"the data is nested more than {MAX_DEPTH} levels deep")
@@ -166,7 +166,10 @@ def has_item(data: Any, step: str | int) -> bool:
 
 
 def place_of(data: Any, path: Path, otherwise: Place) -> Place:
-    """Return the file position of the value at `path`, or of the value's nearest existing parent."""
+    """Return the file and line of the value at a key path.
+
+    If the value is missing, use the closest enclosing mapping or list.
+    """
     place = data.place if isinstance(data, MarkedDict | MarkedList) else otherwise
     for step in path:
         if not has_item(data, step):
@@ -263,10 +266,10 @@ def place_of_source(source: str) -> Place:
 
 
 def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Place:
-    """Look up the file position of a topology path in `sources`.
+    """Return the file and line to report for a key path such as ('nodes', 'web1', 'host').
 
-    ACL rules and routes may have their own positions. Any other path gets the position of the enclosing
-    object, such as a node or a link.
+    `sources` records lines only for whole objects, such as nodes, links, ACL rules and routes. A key
+    therefore gets the line of the object that contains it.
     """
     entity = entity_of(topology, path)
     match path:

@@ -48,9 +48,10 @@ EXTENSION_PREFIX: Final = "x-"
 
 _PLACEHOLDER = "unnamed"
 _MAX_VALIDATION_PASSES = 4
-"""The maximum number of validation passes.
+"""The maximum number of times that one file is validated.
 
-Removing a malformed part can reveal more errors. In all known cases, the third pass finds no errors.
+Validation is repeated after malformed entries are dropped, which can reveal more errors. Three passes are
+enough in all known cases.
 """
 
 
@@ -58,9 +59,10 @@ Removing a malformed part can reveal more errors. In all known cases, the third 
 class Shape:
     """The result of validating the structure of a topology file.
 
-    `topology` contains the valid parts, or is None if no topology could be built. `findings` lists the
-    errors. `broken` names the malformed parts, such as 'nodes/web1', 'links/3', or 'nodes/*' for a whole
-    section. `links` holds the original index in the file of each link in `topology`.
+    - `topology` contains the valid entries, or is None if no topology could be built.
+    - `findings` lists the errors.
+    - `broken` names the malformed entries, such as 'nodes/web1', 'links/3', or 'nodes/*' for all nodes.
+    - `links` gives the index that each valid link has in the file.
     """
 
     topology: Topology | None
@@ -147,10 +149,10 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
 
 
 def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
-    """Return a suggested fix for each misplaced boolean whose key also rejects the value as a string.
+    """Suggest fixes for keys that are wrongly set to true or false, if quotes would not help.
 
-    To obtain the suggestions, the function temporarily replaces the booleans with the strings 'true' and
-    'false', and validates the data again.
+    The function temporarily replaces the booleans with the strings 'true' and 'false', and validates the data
+    again. The resulting errors show what each key expects.
     """
     containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
@@ -173,9 +175,9 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
 
 
 def _hint_without_boolean(message: str, remedy: str) -> str:
-    """Return a hint for a misplaced boolean that does not suggest the boolean again.
+    """Return a hint for a key that is wrongly set to true or false.
 
-    The hint is normally `remedy`. If `remedy` is empty or contains the boolean, as in 'write [true]', the
+    The hint is normally `remedy`. If `remedy` is empty or repeats the wrong value, as in 'write [true]', the
     hint is derived from `message`.
     """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
@@ -190,7 +192,10 @@ def _value_at(data: Any, path: Path) -> Any:
 
 
 def _is_unknown(path: Path, data: MarkedDict) -> bool:
-    """Check whether the last key of the path is unknown to the model. Unknown keys get a separate error."""
+    """Return whether the path ends in a key that the topology file format does not define.
+
+    Unknown keys are reported by a separate check.
+    """
     match path:
         case ("nodes", str(name), *inside, _) if isinstance(data["nodes"].get(name), MarkedDict):
             valid_keys = keys_at(("nodes", name, str(data["nodes"][name].get("kind")), *inside))
@@ -205,10 +210,12 @@ def _may_be_boolean(path: Path) -> bool:
 
 
 def _document_path(details: ErrorDetails, data: Any) -> Path:
-    """Convert a pydantic error location to the matching path in the file.
+    """Convert a pydantic error location to the key path that the user sees in the file.
 
-    The path omits the steps that the file does not contain: union tags, the marker '[key]', and the index of
-    a single value that was written instead of a list.
+    pydantic adds elements that the file does not contain, so these elements are removed:
+    - the kind of a node (the union tag)
+    - the marker '[key]'
+    - the list index, if the user wrote a single value instead of a list
     """
     path: list[str | int] = []
     missing = details["type"] in ("missing", "extra_forbidden")
@@ -257,7 +264,7 @@ def _tenant_remedy(tenants: Any) -> str:
 def _validate_rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
-    """Return the remaining errors of a node in which the key 'kind' is misspelt."""
+    """Validate a node as if its misspelled key 'kind' were correct, and return any further errors."""
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []
@@ -277,10 +284,11 @@ def _validate_rest_of_node(
 def _remove_malformed_parts(
     data: MarkedDict, details: list[ErrorDetails], broken: set[str], links: list[int]
 ) -> tuple[MarkedDict, list[int]]:
-    """Return the data without its malformed parts, and the original indexes of the remaining links.
+    """Drop the malformed entries of a parsed file, so that the rest can be validated.
 
-    The names of the malformed parts are added to `broken`. For an unknown key, only the key is removed, and
-    the enclosing object remains.
+    Return the remaining data and the original indexes of the remaining links. The names of the dropped
+    entries, such as 'nodes/web1', are added to `broken`. If the error is an unknown key, only that key is
+    dropped.
     """
     removed_paths: set[Path] = set()
     for error in details:
@@ -309,7 +317,7 @@ def _remove_malformed_parts(
 
 
 def _remove_paths(data: Any, gone: set[Path]) -> Any:
-    """Return a copy of the data without the paths in `gone`.
+    """Return a copy of nested data without the values at the key paths in `gone`.
 
     Unaffected values are shared with the original.
     """

@@ -66,14 +66,18 @@ def load_node(
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
-    """Return the tenants of the file if it is a whole topology. Otherwise return the stored tenants."""
+    """Return the tenants to which the node in a file may belong.
+
+    If the file is a complete topology, use its tenants. Otherwise, use the tenants of the topology in the
+    database.
+    """
     is_topology = "nodes" in file and ("name" in file or "tenants" in file)
     tenants = expand(file).data.get("tenants") if is_topology else None
     return tenants or mark({tenant: {} for tenant in stored_tenants()}, file.place)
 
 
 def _extract_node_and_links(data: Any, name: str) -> tuple[Any, Any]:
-    """Extract the node and the links from a parsed file. Each result is None if the file lacks that part."""
+    """Return (node, links) from a parsed file, with None for whichever is missing."""
     if not isinstance(data, MarkedDict):
         return data, None
     links = data.get("links")

@@ -1,4 +1,4 @@
-"""Maps each part of a validated topology back to its key path and line in the user's file."""
+"""Trace the objects of a topology back to the lines of the user's file, for error messages."""
 
 from __future__ import annotations
 
@@ -13,10 +13,12 @@ from vswitchctl.topology.short_forms import Expansion
 
 
 class SourceLocator:
-    """Finds the file and line that define each part of a topology.
+    """Finds the file and line that define each object of a loaded topology.
 
-    The topology differs from the file in three ways. Shorthand syntax is expanded, malformed links are left
-    out, and the model adds uplinks and the links of VLAN interfaces.
+    A direct lookup is not enough, because loading changes the topology:
+    - Shorthand syntax is expanded.
+    - Malformed links are dropped.
+    - Implied uplinks and the links of VLAN interfaces are added.
     """
 
     def __init__(self, expansion: Expansion, shape: Shape, file: Place) -> None:
@@ -28,7 +30,7 @@ class SourceLocator:
         self._uplinks = _find_generated_uplinks(shape.topology, nodes) if shape.topology else {}
 
     def place(self, path: Path) -> Place:
-        """Return the file and the line that declare the part of the topology at `path`."""
+        """Return the file and the line for a key path such as ('nodes', 'web1')."""
         return place_of(self._expansion.data, self._in_long_form(path), self._file)
 
     def findings(self, issues: Iterable[Issue]) -> Iterator[Finding]:
@@ -44,8 +46,7 @@ class SourceLocator:
             position = place_of(self._expansion.data, long_form, self._file)
             if path != long_form and path[2:3] == ("hosts",):
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
-                    # A generated uplink copies its settings from the LAN node, so the issue is reported at
-                    # the LAN node.
+                    # Report the issue at the LAN node, from which this generated uplink copies its settings.
                     path = (*path[:2], *issue.path[2:])
                     position = place_of(self._expansion.data, path, self._file)
                 if (path, issue.severity, issue.remedy) in reported:
@@ -61,9 +62,10 @@ class SourceLocator:
             )
 
     def _remedy(self, issue: Issue) -> str:
-        """Return the suggested fix for an issue, adapted to a file that writes `hosts` as a list of names.
+        """Return the suggested fix for a validation issue.
 
-        A host in such a list cannot have a key such as `address`, so the user must first write a mapping.
+        The advice to add an `address` to a host does not work if the file says 'hosts: [hv1, hv2]'. In that
+        case, advise the user to rewrite the list as a mapping.
         """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
         if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
@@ -81,7 +83,10 @@ class SourceLocator:
 
 
 def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapping[str, int]:
-    """Map each uplink that was generated from a bridge-to-LAN link to the index of that link."""
+    """Map each automatically added uplink to the index of its link in `topology.links`.
+
+    An uplink is added wherever the file links a bridge directly to a physical LAN.
+    """
     return {
         end: number
         for number, link in enumerate(topology.links)
@@ -91,6 +96,6 @@ def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapp
 
 
 def _vlan_interface(link: Link) -> Path:
-    """Return the key path of the VLAN interface for which the link was generated."""
+    """Return the key path of the VLAN interface to which an automatically added link belongs."""
     node, interface = split_end(link.ends[0])
     return ("nodes", node, "interfaces", interface)

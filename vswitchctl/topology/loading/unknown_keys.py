@@ -72,16 +72,16 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
 
 
 def keys_at(loc: Path) -> tuple[str, ...] | None:
-    """Return the valid keys of the mapping at a pydantic error location.
+    """Return the keys that are allowed at a location in a topology file, such as ('networks', 'web').
 
-    The result is None if the keys of that mapping are names that the user chooses.
+    Return None if the user chooses the keys, as with the network names under `networks`.
     """
     model = _model_at(loc)
     return None if model is None else (*model.model_fields, *short_keys(model))
 
 
 def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
-    """Return the shorthand keys that a file may use in addition to the model's fields (see `short_forms`)."""
+    """Return the shorthand keys, such as `bridge`, that a file may use for this type of object."""
     if model in (Lan, Overlay):
         return "hosts", "bridge_prefix", "bridge"
     return ("bridge",) if model is Interface or model in NODE_KINDS.values() else ()

@@ -1,8 +1,8 @@
-"""Evaluate ACLs for the first packet of a connection and for its reply.
+"""Predict whether ACLs allow the first packet of a connection and its reply, and by which rule.
 
-Each result contains the verdict and the matching rule. For speed, each peer (the remote side that a rule
-matches) is assigned one bit. An address is converted once to the bit mask of the peers that contain the
-address. Evaluating a rule then only compares numbers.
+For speed, addresses are matched with bit masks. Each set of remote addresses in a rule, such as a subnet or a
+group, is assigned one bit. The mask of an IP address is computed once, and shows which sets contain the
+address.
 """
 
 from __future__ import annotations
@@ -83,9 +83,9 @@ def parse_ip_address(address: str) -> tuple[int, int]:
 
 
 class _Rule(NamedTuple):
-    """An ACL rule, converted to numbers for fast matching.
+    """An ACL rule in a form that is fast to match against packets.
 
-    `peer` is the bit that represents the rule's remote addresses, or 0 if the rule matches any address.
+    `peer` is a one-bit mask that identifies the rule's set of remote addresses, or 0 for any address.
     `versions` contains the IP versions that the rule can match.
     """
 
@@ -119,7 +119,7 @@ class Rulings:
             self._masks[acls] = sum({rule.peer for rule in rules})
 
     def bits(self, version: int, address: int) -> int:
-        """Return a bit mask with one bit for each ACL peer (such as a group) that contains the address."""
+        """Return a bit mask of the ACL address sets, such as groups or subnets, that contain an address."""
         return sum(
             bit
             for bit, prefixes in self._peers.values()
@@ -127,9 +127,9 @@ class Rulings:
         )
 
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
-        """Return the verdict on the first packet of a connection.
+        """Return the verdict of the ACLs on the first packet of a connection.
 
-        `peer` is the bit mask that the method `bits` returns for the remote address.
+        `peer` is a bit mask of the address sets that contain the remote address. Compute it with `bits`.
         """
         return self._cached(acls, traffic, inward, False, peer, False)
 
@@ -180,10 +180,10 @@ class Rulings:
         return self._peers[peer][0]
 
     def _subnets(self, peer: Peer) -> Iterator[str]:
-        """Yield the subnets and IP addresses that the peer of an ACL rule matches.
+        """Yield the remote subnets and IP addresses that an ACL rule matches.
 
-        Rules match an interface without IP addresses by its MAC address. Such an interface is skipped,
-        because this module evaluates no IP packets from or to the interface.
+        Interfaces without an IP address are skipped. ACLs match them by MAC address, and this module
+        evaluates no IP traffic for them.
         """
         topology = self._topology
         if peer.cidr is not None:

@@ -1,7 +1,7 @@
-"""Find the current hosts of the VMs and namespaces that have migrated away from their declared hosts.
+"""Find the current hosts of the VMs and namespaces that have migrated.
 
-Only the source host can record a migration, so a host cannot claim a VM for itself. The certificate of one
-host is therefore not enough to redirect the traffic of another host.
+Only the source host can record a migration, so a host cannot claim a VM for itself. An attacker with one
+host's certificate therefore cannot redirect the traffic of VMs on other hosts.
 """
 
 from __future__ import annotations
@@ -32,10 +32,11 @@ from vswitchctl.model.topology import (
 
 
 class _MigratedLayout(NamedTuple):
-    """The nodes and links of a topology after the recorded migrations are applied.
+    """The nodes and links of a topology, updated for the VMs and namespaces that have migrated.
 
-    `declared` maps the entity path of each moved link to the path of the original link in the file. `former`
-    contains a pair (endpoint, previous bridge) for each migrated endpoint. `moves` contains the migrations.
+    - `declared` maps each moved link to the original link in the topology file.
+    - `former` contains a pair (interface, previous bridge) for each migrated interface.
+    - `moves` contains the migrations.
     """
 
     nodes: Mapping[str, Node]
@@ -46,10 +47,10 @@ class _MigratedLayout(NamedTuple):
 
 
 class Relocation:
-    """A callable that applies the recorded migrations to a topology, and caches the result.
+    """Updates a topology so that each migrated VM or namespace appears on its current host.
 
-    If only ACLs and groups have changed, the result reuses the previous node and link objects. The compiler
-    then does not process the nodes and links again.
+    The result is cached. If only ACLs and groups have changed, the previous node and link objects are reused
+    and need not be compiled again.
     """
 
     def __init__(self) -> None:
@@ -108,10 +109,10 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
 
 
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
-    """Return the current host of a node, which is the destination of the node's last valid migration.
+    """Return the host on which a VM or namespace runs after its last valid migration.
 
-    A migration is valid only if the reporting host has had the node at some time. `home` and `base` are the
-    host and the bridge that the topology file declares for the node.
+    A migration counts only if the VM or namespace has run on the host that reported the migration. `home` is
+    the original host in the topology file, and `base` is the original bridge.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
@@ -153,11 +154,10 @@ class ReplacementBridges:
                     self._meshes[end].add(meshes[peer])
 
     def __call__(self, bridge: str, host: str) -> str | None:
-        """Return the bridge on `host` that replaces `bridge` when a node migrates to that host.
+        """Return the bridge that a VM on `bridge` will use after it migrates to `host`.
 
-        The candidates are the host's bridges that share an overlay or a LAN with `bridge`. If there is no
-        such bridge, all bridges of the host are candidates. Return None unless there is exactly one
-        candidate.
+        Bridges on the same overlay or physical LAN as the old bridge are preferred. Return None if the host
+        has no bridge, or if the choice is ambiguous.
         """
         host_bridges = self._bridges[host]
         candidates = [
@@ -177,11 +177,12 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
-    """Add all VMs that may migrate to this host to `here`, the host's part of the topology.
+    """Extend this host's local topology (`here`) with all VMs that could migrate to this host.
 
-    Return the extended topology and the names of the added interfaces. The TAP device of a migrating VM
-    exists on the destination before the VM runs there. The daemon creates the VM's port at that time, and the
-    port carries no traffic until the VM switches hosts.
+    Return the extended topology and the names of the added interfaces.
+
+    The daemon can then create a migrating VM's port as soon as its TAP device appears, before the VM runs on
+    this host. The port carries no traffic until the VM switches hosts.
     """
     if host not in topology.hosts:
         return here, frozenset()

@@ -26,7 +26,7 @@ With a shorter prefix, dnsmasq does not start. See --dhcp-range in dnsmasq(8).
 MAX_IPV6_LEASES: Final = 16
 """The maximum number of IPv6 addresses in one DHCP reservation.
 
-dnsmasq reads a reservation as one line of at most 1,024 characters, which always has room for this number.
+A reservation must fit on one line, and dnsmasq limits a line to 1,024 characters.
 """
 
 MAX_LABEL_LENGTH: Final = 63
@@ -53,7 +53,8 @@ class Reservation(NamedTuple):
 class ServiceAddress(NamedTuple):
     """The address of the DHCP and DNS service in one subnet.
 
-    `routed` is true if the service shares the gateway's address. The switch itself replies for that address.
+    `routed` is true if the address is also the subnet's gateway. In that case, the switch itself replies on
+    behalf of the gateway.
     """
 
     address: AnyAddress
@@ -104,7 +105,7 @@ def lease_time_of(network: Network, client: ClientDhcp | None) -> str:
 
 
 def has_default_route(network: Network, client: ClientDhcp | None) -> bool:
-    """Return whether a client receives a default route if its subnet has a router."""
+    """Return whether the DHCP settings allow a default route to be sent to a client."""
     choices = (settings.default_route for settings in (client, network.dhcp) if settings is not None)
     return next((choice for choice in choices if choice is not None), True)
 
@@ -137,11 +138,11 @@ def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ..
 
 
 def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress | None]:
-    """Map each IPv4 subnet of a network to the router address that DHCP clients receive, or to None.
+    """Map each IPv4 subnet of a network to the default gateway for its DHCP clients, or to None.
 
-    If a router of the topology routes the subnet, clients receive the subnet's gateway. Otherwise, clients
-    receive `dhcp.gateway`. Clients never receive the gateway of a NAT router's outside network, because that
-    gateway only translates traffic for the inside networks.
+    If vswitchctl routes the subnet, clients receive the address of the virtual router. Otherwise, clients
+    receive the setting `dhcp.gateway`. The outside address of a NAT router is never offered, because the
+    router serves only its inside networks.
     """
     options = topology.networks[name].dhcp or Dhcp()
     external_gateways = [ip_address(options.gateway)] if options.gateway else []
@@ -177,7 +178,10 @@ def _service_addresses(
 
 
 def _taken_addresses(topology: Topology, name: str, network: Network) -> set[int]:
-    """Return the IPv4 addresses that gateways, NAT and the next hops of NAT routers use in a network."""
+    """Return the IPv4 addresses that the DHCP server of a network must not choose for itself.
+
+    These are the gateways, the NAT addresses and the next hops of NAT routers.
+    """
     routers = [
         topology.routers[router] for router in group_routers_by_outside_network(topology).get(name, ())
     ]

@@ -26,9 +26,9 @@ class HashedNumberAllocator:
         self._used: set[int] = {0}
 
     def take(self, numbers: frozenset[int] | None) -> bool:
-        """Reserve hash values that were computed earlier, and return whether the reservation succeeded.
+        """Reserve the given IDs so that they are not allocated again, and return True on success.
 
-        Nothing is reserved if `numbers` is None or contains a number that is already in use.
+        Nothing is reserved if `numbers` is None or contains an ID that is already in use.
         """
         if numbers is None or not self._used.isdisjoint(numbers):
             return False
@@ -44,7 +44,7 @@ class HashedNumberAllocator:
 
 
 def number_acl_sets(topology: Topology) -> dict[Names, int]:
-    """Return a stable number for each combination of ACLs in use, by hashing the ACL names."""
+    """Return a 32-bit ID for each list of ACLs that an interface uses, by hashing the ACL names."""
     numbers, nodes = (
         HashedNumberAllocator(),
         [node for node in topology.nodes.values() if isinstance(node, EndpointNode)],
@@ -58,6 +58,6 @@ def number_acl_sets(topology: Topology) -> dict[Names, int]:
 
 
 def router_numbers(topology: Topology) -> dict[str, int]:
-    """Return a stable number for each router and each outside network of NAT, by hashing the name."""
+    """Return a stable 32-bit ID for each router and each NAT outside network, by hashing its name."""
     numbers = HashedNumberAllocator()
     return {name: numbers.of(name) for name in sorted(all_routers(topology))}

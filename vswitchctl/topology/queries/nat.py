@@ -43,9 +43,10 @@ _cached_outer_networks = Latest(_routers_by_outer_network)
 
 
 def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
-    """Yield each outside address range of a router, together with the key that declares the range.
+    """Yield each range of outside addresses that a router uses for NAT.
 
-    The address of a port forward may appear more than once.
+    Each range is paired with its key in the topology file: 'nat', 'floating' or 'forwards'. The address of a
+    port forward may appear more than once.
     """
     if router.nat is not None:
         yield pool_range(router.nat), "nat"
@@ -106,10 +107,11 @@ def forward_address(router: Router, forward: Forward) -> int | None:
 
 
 def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]:
-    """Return the interfaces that 'node', 'node:interface' or NETWORK/DOMAIN names.
+    """Resolve a NAT target to the inside interfaces that it refers to.
 
-    For a node, the result contains only the interfaces in the router's networks. NETWORK/DOMAIN names only
-    the first NIC of its VM, so a NIC that is added later does not change the result.
+    - 'node:interface' refers to that interface.
+    - 'node' refers to the node's interfaces in the router's networks.
+    - 'NETWORK/DOMAIN' refers to the first NIC of a libvirt VM, so adding a NIC changes nothing.
     """
     if parse_reference(text) is not None:
         return named_ends(topology, text)[:1]
@@ -121,7 +123,7 @@ def inner_ends(topology: Topology, router: Router, text: str) -> tuple[str, ...]
 
 
 def floating_target(topology: Topology, router: Router, address: str) -> Target | None:
-    """Return the interface behind a floating IP, or None if its reference matches no VM."""
+    """Return the interface behind a floating IP, or None if the target VM is not found."""
     return _target_at(topology, router, router.floating[address], 0)
 
 
@@ -157,8 +159,8 @@ def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
 def split_port(topology: Topology, text: str) -> tuple[str, int]:
     """Split a NAT target such as 'web1:eth0:80' into ('web1:eth0', 80).
 
-    The port is 0 if the text has no port. The name of a NIC is a MAC address and may end in digits, so a text
-    that names an existing interface is never split.
+    The port is 0 if the text has no port. The name of an existing interface is never split, because it may be
+    a MAC address whose last byte looks like a port.
     """
     if reference := split_reference_port(text):
         return reference

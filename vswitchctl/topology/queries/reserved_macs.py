@@ -1,10 +1,10 @@
 """List the MAC addresses that the switch itself uses in a network, and that no endpoint may have.
 
-The compiler gives each of these addresses its own flows. An endpoint with the same address would receive
-packets that are meant for the gateway, the DHCP service or a next hop, or would cause duplicate flows.
+Each reserved address has its own OpenFlow flows. An endpoint with a reserved address would cause duplicate
+flows, or would receive packets for the gateway, the DHCP service or a next hop.
 
-This module is used to check both topology files and the NICs that join through libvirt. If you add a kind of
-MAC address to `model/document/derived_macs.py`, add it here as well.
+The list is used to check both topology files and the NICs that are configured in libvirt. If you add a kind
+of MAC address to `model/document/derived_macs.py`, add it here as well.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ class NextHop(NamedTuple):
 
 
 class ReservedMacs:
-    """An index of the reserved MAC addresses of a topology, which need not be valid.
+    """An index of the MAC addresses that are reserved for gateways, DHCP servers and similar uses.
 
-    The index of a network is built when the network is first queried.
+    The topology may still contain errors. Each network is indexed when it is first queried.
     """
 
     def __init__(self, topology: Topology, home: str = "") -> None:
-        """Create the index. If the topology declares no hosts, `home` can name the host that runs it."""
+        """Create the index. `home` is the host name to use if the topology has no `hosts` section."""
         self._topology = topology
         self._hosts = tuple(topology.hosts) or (home,)
         self._derived: dict[str, dict[str, str]] = {}
@@ -50,11 +50,14 @@ class ReservedMacs:
         return self.derived_use(network, mac) if hop is None else hop.description
 
     def next_hop(self, network: str, mac: str) -> NextHop | None:
-        """Return the next hop in the network for which a route declares this MAC address."""
+        """Return the next hop of a static route that has this MAC address in the network, or None."""
         return self._declared_hops.get((network, mac))
 
     def derived_use(self, network: str, mac: str) -> str | None:
-        """Return the purpose of a MAC address that vswitchctl derives for the network, or else None."""
+        """Describe what a generated MAC address is used for, such as "the gateway of network 'web'".
+
+        Return None if the address is not one of the generated addresses that the network reserves.
+        """
         if not mac.startswith(derived_macs.DERIVED) or network not in self._topology.networks:
             return None
         if network not in self._derived:
@@ -81,7 +84,7 @@ class ReservedMacs:
         }
 
     def _derive(self, network: str) -> Iterator[tuple[str, str]]:
-        """Yield each derived MAC address of a network together with its purpose."""
+        """Yield (MAC address, purpose) for each address that vswitchctl generates for its own use."""
         topology, spec = self._topology, self._topology.networks[network]
         uplinks = uplinks_of(topology, network)
         if spec.gateway:

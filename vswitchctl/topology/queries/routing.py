@@ -47,11 +47,11 @@ def _router_names(routers: Mapping[str, Router]) -> Mapping[str, str]:
 
 
 _cached_router_names = Latest(_router_names)
-"""The cached mapping from networks to routers. Callers query the mapping for every network or node."""
+"""A cached function that maps networks to routers. The cache avoids repeating the work for every node."""
 
 
 def outer_router(network: str) -> str:
-    """Return the name of the pseudo-router that represents an outside network of NAT (`Router.outside`).
+    """Return the name of the pseudo-router that handles the packets in a NAT outside network.
 
     The name contains a space, so it cannot collide with the name of a declared router.
     """
@@ -59,10 +59,10 @@ def outer_router(network: str) -> str:
 
 
 def all_routers(topology: Topology) -> dict[str, Router]:
-    """Return the declared routers and a pseudo-router for each outside network of NAT.
+    """Return the routers of the topology file, plus one pseudo-router for each NAT outside network.
 
-    Several routers can share an outside network. In that network, the destination address of a packet selects
-    the declared router.
+    The pseudo-router exists because several NAT routers can share an outside network. The destination address
+    of an inbound packet determines which NAT router receives the packet.
     """
     outside = dict.fromkeys(router.outside for router in topology.routers.values() if router.outside)
     outer = {
@@ -76,7 +76,7 @@ def all_routers(topology: Topology) -> dict[str, Router]:
 def routers_of(topology: Topology) -> dict[str, str]:
     """Map each routed network to the name of its router.
 
-    An outside network of NAT is mapped to the name that `outer_router` returns.
+    A NAT outside network is mapped to a pseudo-router with the name 'outside NETWORK'.
     """
     return {network: name for name, router in all_routers(topology).items() for network in router.networks}
 
@@ -98,7 +98,7 @@ def routed_subnets(network: Network) -> Mapping[AnyNetwork, AnyAddress]:
 def _index_gateways(
     subnets: tuple[str, ...], gateways: tuple[str, ...]
 ) -> tuple[Mapping[AnyNetwork, AnyAddress], SubnetIndex]:
-    """Return the gateway of each subnet that has a gateway, and an index of these subnets."""
+    """Return a mapping from subnets to their gateways, and an index to find those subnets by address."""
     index = index_subnets(subnets)
     by_position = {
         position: gateway
@@ -144,11 +144,13 @@ def is_routed(network: Network, address: str) -> bool:
 
 
 def outer_routes(topology: Topology, router: Router) -> dict[IPv4Network, str]:
-    """Return the connected routes of a NAT router into its outside network, each with a next hop.
+    """Map each directly connected prefix on the outside of a NAT router to a next hop.
 
-    Packets are translated on the bridge of that next hop. An outside subnet uses the next hop of the most
-    specific static route that covers the subnet, or else the first next hop. Each next hop also has a host
-    route. A route is omitted if its destination lies within an inside subnet.
+    Connected prefixes need a next hop because NAT takes place on the next hop's bridge.
+
+    - A subnet uses the next hop of the longest matching static route, or else the first next hop.
+    - Each next hop gets a /32 route through itself.
+    - Prefixes that lie within an inside subnet are omitted.
     """
     network = topology.networks.get(router.outside or "")
     static = [route for route in router.routes if network is not None and is_routed(network, route.via)]
@@ -203,9 +205,9 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
 
 
 def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
-    """Yield (interface, gateway) for each routed subnet in which an interface has only /32 or /128 addresses.
+    """Yield (interface, gateway) for each gateway that is not on-link for a namespace.
 
-    The prefix of such an address does not make the gateway or any other neighbor directly reachable.
+    This happens if the interface has only /32 or /128 addresses in the gateway's subnet.
     """
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)
@@ -219,7 +221,7 @@ def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tu
 def _addresses_by_gateway(
     network: Network, interface: Interface
 ) -> Iterator[tuple[AnyNetwork, AnyAddress, list[IPv4Interface | IPv6Interface]]]:
-    """Yield each routed subnet in which the interface has addresses, with its gateway and these addresses."""
+    """Yield (subnet, gateway, addresses), grouping the interface's addresses by routed subnet."""
     gateways, routed = _index_gateways(network.subnets, network.gateway)
     by_position = defaultdict[int, list[IPv4Interface | IPv6Interface]](list)
     for address in map(ip_interface, interface.ip if gateways else ()):

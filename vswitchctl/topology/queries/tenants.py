@@ -1,9 +1,12 @@
-"""Find the entities that belong to a tenant, and reduce a topology to these entities.
+"""Reduce a topology to the networks, nodes, ACLs and other objects that belong to one tenant.
 
 Open vSwitch bridges, uplinks and the links between them carry the traffic of all tenants, so they belong to
-no tenant. An ACL belongs to a tenant only if no other tenant's interface uses the ACL, because the ACL's
-counters include the traffic of all its interfaces. A group belongs to a tenant if only the tenant's ACLs
-refer to the group, and all members of the group belong to the tenant.
+no tenant.
+
+An ACL that several tenants use belongs to no tenant, because its counters include the traffic of all of them.
+
+An address group belongs to a tenant if only the tenant's ACLs use the group, and all interfaces in the group
+belong to the tenant.
 """
 
 from __future__ import annotations
@@ -26,11 +29,12 @@ from vswitchctl.topology.queries.vm_references import tenant_of
 
 @dataclass(frozen=True)
 class TenantPart:
-    """The part of a topology that belongs to one tenant.
+    """The objects of a topology that belong to one tenant.
 
-    `entities` contains the paths of the tenant's entities, such as 'networks/web' or 'qos/slow'. `ends`
-    contains the tenant's interfaces as 'node:interface'. `bridges` contains the bridges that the tenant's
-    links lead to. `document` is the topology, reduced to the tenant's entities.
+    - `entities` contains the IDs of the objects, such as 'networks/web' or 'qos/slow'.
+    - `ends` contains the tenant's interfaces as 'node:interface'.
+    - `bridges` contains the bridges to which the tenant's nodes are linked.
+    - `document` is the topology, reduced to the tenant's objects.
     """
 
     entities: frozenset[str]
@@ -39,14 +43,14 @@ class TenantPart:
     document: Topology
 
     def of(self, kind: str, names: Collection[str]) -> tuple[str, ...]:
-        """Return the names that belong to the tenant.
+        """Filter a list of object names, keeping only the tenant's objects.
 
-        `kind` is their section, such as 'networks' or 'acls'.
+        `kind` is the type of the objects, such as 'networks' or 'acls'.
         """
         return tuple(name for name in names if f"{kind}/{name}" in self.entities)
 
     def has_target(self, text: str) -> bool:
-        """Return whether a target of NAT belongs to the tenant."""
+        """Return whether the target of a floating IP or a port forward belongs to the tenant."""
         return _is_target_in(text, self.document.networks, self.document.nodes)
 
 
@@ -130,7 +134,7 @@ def _groups(topology: Topology, acls: set[str], tenant: str) -> set[str]:
 
 
 def _router(router: Router, networks: Collection[str], nodes: Collection[str]) -> Router:
-    """Return the router without the networks and the NAT targets of other tenants."""
+    """Return a copy of the router that hides the networks and NAT targets of other tenants."""
     is_own = partial(_is_target_in, networks=networks, nodes=nodes)
     return router.model_copy(
         update={

@@ -1,4 +1,4 @@
-"""Divide traffic into the classes that a topology's ACL rules distinguish, each with a sample packet."""
+"""Divide traffic into classes, so that one sample packet can test the ACLs for a whole class."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ECHO, ECHO_REPLY = {4: 8, 6: 128}, {4: 0, 6: 129}
 """The ICMP types of the echo request and the echo reply for each IP version (RFC 792, RFC 4443)."""
 
 SOURCE_PORT = 50000
-"""The source port of all sample packets, and thus the destination port of their replies.
+"""The source port of the sample packets that are used to test ACLs.
 
 The port is in the dynamic range (RFC 6335 section 6).
 """
@@ -34,11 +34,14 @@ Span = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """A class of packets that all ACL rules treat identically, together with the replies to these packets.
+    """A class of traffic that all ACL rules treat identically, such as TCP to port 80 over IPv4.
 
-    `version` is the IP version, and `protocol` is the IP protocol number. Both are 0 for Ethernet frames of
-    an unknown protocol. `ports` contains all destination ports of the class, and `port` is the sample port
-    that represents the class.
+    The class includes the replies.
+
+    - `version` is the IP version, or 0 for non-IP frames.
+    - `protocol` is the IP protocol number, or 0 for non-IP frames.
+    - `ports` contains all destination ports of the class.
+    - `port` is the destination port that is used to test the class.
     """
 
     name: str
@@ -57,15 +60,16 @@ FRAME = Traffic("frame", 0)
 
 
 def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
-    """Return the traffic classes that the ACL rules of the given topologies distinguish.
+    """Divide all traffic into classes, so that the ACLs treat the packets of one class identically.
 
-    The classes are common to all topologies, so that their verdicts can be compared. One class represents
-    non-IP frames. Each IP version in use has a class for:
+    The same classes apply to all given topologies, so that their ACL verdicts can be compared. One class
+    represents non-IP frames. Each IP version in use has a class for:
 
     - ICMP echo requests
-    - each set of ports that the rules distinguish
-    - the remaining ports of TCP, and of UDP and SCTP if a rule names these protocols
-    - each other protocol that a rule names
+    - each set of ports that the same rules match
+    - all remaining TCP ports
+    - all remaining UDP or SCTP ports, if a rule uses that protocol
+    - each further IP protocol that a rule uses
     """
     rules = list(_rules_in_use(topologies))
     versions = sorted(
@@ -98,7 +102,7 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
 
 
 def source_ports(topology: Topology) -> range:
-    """Return a range of source ports that all ACL rules treat in the same way as SOURCE_PORT."""
+    """Return the source ports that test packets can use without changing the verdict of any ACL."""
     edges = {
         edge
         for rule in _rules_in_use([topology])
@@ -128,9 +132,9 @@ def spans(ports: Iterable[int | str]) -> frozenset[Span]:
 
 
 def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, tuple[Span, ...]]]:
-    """Group the ports by the rules that match them, and yield (name, sample port, port ranges) per group.
+    """Group the ports that match the same ACL rules, and yield (name, sample port, port ranges).
 
-    The group of the ports that no rule names comes last.
+    The last group contains the ports that appear in no rule.
     """
     port_lists = list(dict.fromkeys(spans(rule.ports) for rule in rules if rule.ports))
     cuts = {0, PORT_MAX + 1}

@@ -16,10 +16,10 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 
 def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
-    """Yield (network name, prefix) for each address or subnet that is listed under an `allowed` key.
+    """Yield (network name, prefix) for each additional address that an interface is allowed to use.
 
-    The addresses of a port group count even while the group has no NICs, because a route may use such an
-    address.
+    The addresses come from the `allowed` keys of interfaces and port groups. Port groups without NICs are
+    included, because a route may already point to one of their addresses.
     """
     lists = [
         (interface.network, interface.allowed)
@@ -62,10 +62,10 @@ def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork
 
 
 def possible_holders(topology: Topology, network: str, address: str) -> tuple[str, ...]:
-    """Return the interfaces that may hold a virtual IP, because they list it under `ip` or `allowed`.
+    """Return the interfaces between which a virtual IP can move on failover.
 
-    The result is empty if the address is not a virtual IP. An address is a virtual IP only if some interface
-    is allowed to use the address without declaring it under `ip`.
+    These interfaces list the address under the key `ip` or `allowed`. At least one interface must list the
+    address only under `allowed`. Otherwise, the address is not a virtual IP, and the result is empty.
     """
     wanted = ip_address(address)
     declaring, allowed = set[str](), set[str]()

@@ -1,8 +1,10 @@
-"""Resolve references to VMs that join a network through libvirt: `NETWORK/DOMAIN` and port groups.
+"""Find the NICs of the libvirt VMs that ACLs, groups and NAT rules refer to.
 
-A reference stays in the document as the user wrote it. `topology/members.py` gives each admitted NIC a
-`JoinedInterface`, which records the references that match the NIC. Resolving a reference therefore needs only
-the nodes of a topology. A reference that matches no NIC resolves to an empty list of endpoints.
+A topology file can refer to VMs by port group, or by a name of the form `NETWORK/DOMAIN`. For example,
+'web/web1' means the VM 'web1' in the network 'web'. References are stored as written, and may match no NIC.
+
+The lookup needs only the topology's nodes, because `topology/members.py` records the VM name and the port
+group of each NIC there.
 """
 
 from __future__ import annotations
@@ -35,7 +37,10 @@ class JoinedInterface(Interface):
 
 
 class VmName(NamedTuple):
-    """The parts of `NETWORK/DOMAIN` or `NETWORK/DOMAIN:MAC`. `mac` is empty if no NIC is selected."""
+    """A parsed reference to a VM, written as `NETWORK/DOMAIN` or `NETWORK/DOMAIN:MAC`.
+
+    `mac` is empty in the first form.
+    """
 
     network: str
     domain_name: str
@@ -44,11 +49,11 @@ class VmName(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VmReference:
-    """A reference of the form `NETWORK/DOMAIN`, together with the VMs that match the reference.
+    """A reference to a VM by name (`NETWORK/DOMAIN`), together with the VMs that match it.
 
-    `used_by` contains the paths of the entities that use the reference. `member` is the first NIC of the
-    libvirt domain that the reference resolves to, even if that NIC is refused. `rivals` contains one NIC of
-    each other domain that has the same name in the network.
+    - `used_by` lists the ACL rules, groups and NAT rules that contain the reference.
+    - `member` is the first NIC of the chosen VM, whether or not the network has admitted the NIC.
+    - `rivals` has one NIC for each VM that has the same name but was not chosen.
     """
 
     name: str
@@ -69,16 +74,16 @@ def parse_reference(text: str) -> VmName | None:
 
 
 def split_reference_port(text: str) -> tuple[str, int] | None:
-    """Split 'web/web1:80' into the reference and the port, which is 0 if the text has no port."""
+    """Split a NAT target such as 'web/web1:80' into ('web/web1', 80). A missing port gives 0."""
     match = _WITH_PORT.fullmatch(text)
     return match and (match["reference"], int(match["port"] or 0))
 
 
 def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[str, str], list[Member]]:
-    """Group the NICs that joined through libvirt by network and domain name.
+    """Group the NICs of libvirt VMs by (network, VM name).
 
-    If several domains have the same name, the name refers to the domain of the first NIC in the list. `hosts`
-    contains the hosts of the topology, and is empty if the topology declares no hosts.
+    If several VMs have the same name, the name refers to the VM whose NIC is listed first. NICs on hosts
+    outside `hosts` are skipped, unless `hosts` is empty.
     """
     by_name = defaultdict[tuple[str, str], list[Member]](list)
     for member in sorted(effective(members), key=lambda member: member.name_rank):
@@ -88,9 +93,9 @@ def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[s
 
 
 def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
-    """Return the `NETWORK/DOMAIN` references of a document, each with the libvirt domains that match.
+    """Return each `NETWORK/DOMAIN` reference in a topology, with the libvirt VMs that match it.
 
-    A reference is omitted if it matches only a VM that the document declares as a node.
+    A reference is omitted if its only match is a VM from the `nodes` section of the topology file.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
@@ -110,7 +115,10 @@ def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmRefe
 
 
 def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
-    """Yield (entity path, name) for each NAT target, group member and ACL peer that may refer to a VM."""
+    """Yield each name in a NAT rule, group or ACL rule that may refer to a VM.
+
+    Each result is a pair (location, name), such as ('groups/admins', 'web/web1').
+    """
     for name, router in document.routers.items():
         for number, text in enumerate(router.floating.values(), 1):
             yield f"routers/{name}/floating/{number}", text
@@ -126,10 +134,10 @@ def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
 
 
 class _Index(NamedTuple):
-    """An index of the endpoints of VMs.
+    """An index that finds the interfaces of VMs by VM name or by port group.
 
-    `by_name` is keyed by (network, domain name). `by_portgroup` is keyed by 'NETWORK/PORTGROUP', and contains
-    only the NICs that joined through libvirt.
+    `by_name` is keyed by (network, VM name). `by_portgroup` is keyed by 'NETWORK/PORTGROUP', and omits the
+    NICs that the topology file declares.
     """
 
     by_name: Mapping[tuple[str, str], list[str]]
@@ -154,10 +162,11 @@ _index: Final = Latest(_build_index)
 
 
 def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
-    """Resolve a group member, or the `interface` key of an ACL rule, to a tuple of endpoints.
+    """Return the interfaces that a name in a group or an ACL rule refers to.
 
-    A `NETWORK/DOMAIN` reference resolves to the VM's NICs in that network. Declared NICs come first, and the
-    other NICs follow in the order in which they joined. Any other text is the name of a single endpoint.
+    `NETWORK/DOMAIN` refers to all NICs that a VM has in the network. NICs from the topology file come first,
+    and the rest follow in the order in which they joined the network. Any other text is the name of a single
+    interface.
     """
     name = parse_reference(text)
     if name is None:
@@ -167,9 +176,9 @@ def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
 
 
 def peer_ends(topology: Topology, peer: Peer) -> tuple[str, ...]:
-    """Return the endpoints that the peer of an ACL rule names.
+    """Return the interfaces that an ACL rule names as the remote side of a connection.
 
-    The result is empty if the peer is a subnet or a network.
+    The result is empty if the rule names a subnet or a network instead.
     """
     if peer.portgroup is not None:
         return tuple(_index(topology.nodes).by_portgroup.get(peer.portgroup, ()))
@@ -177,9 +186,9 @@ def peer_ends(topology: Topology, peer: Peer) -> tuple[str, ...]:
 
 
 def peer_members(topology: Topology, peer: Peer) -> tuple[str, ...]:
-    """Return the endpoints and references that a peer names directly or through its group.
+    """Return the interface and VM names that an ACL rule lists, either directly or through a group.
 
-    The function returns the names as they are written in the file.
+    The names are returned as they are written in the topology file.
     """
     if peer.interface is not None:
         return (peer.interface,)
@@ -188,7 +197,7 @@ def peer_members(topology: Topology, peer: Peer) -> tuple[str, ...]:
 
 
 def tenant_of(topology: Topology, text: str) -> str | None:
-    """Return the tenant of an endpoint, a reference or a port group, or None if the tenant is unknown."""
+    """Return the tenant of the named interface, VM or port group, or None if the tenant is unknown."""
     if "/" in text:
         network = topology.networks.get(text.partition("/")[0])
         return None if network is None else network.tenant

@@ -1,8 +1,8 @@
-"""Expands the shorthand syntax (short forms) of a topology file into the long form.
+"""Expand the shorthand syntax of a topology file. For example, `bridge: br0` becomes a link.
 
-The model accepts only the long form, so the expansion runs before model validation. The expansion never
-changes its input, because YAML aliases share their data. Each generated value gets the line number of the
-shorthand that produced it.
+The expansion runs before validation, because the pydantic models do not accept shorthand. The input is never
+modified, because YAML aliases share their data. Each generated value gets the line number of the shorthand
+that produced it.
 """
 
 from __future__ import annotations

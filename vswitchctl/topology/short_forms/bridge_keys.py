@@ -26,7 +26,7 @@ class BridgeKey(NamedTuple):
 
 @dataclass(slots=True)
 class NodeKeys:
-    """The `bridge` keys of one node and of its interfaces."""
+    """The `bridge: NAME` settings that a topology file gives for one node and for its interfaces."""
 
     of_node: BridgeKey | None = None
     of_interfaces: dict[str, BridgeKey] = field(default_factory=dict)
@@ -79,7 +79,7 @@ def _read_key(expansion: Expansion, holder: MarkedDict, path: Path) -> BridgeKey
 
 
 def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], resolve: Resolver) -> None:
-    """Add the link that each `bridge` key stands for, unless the file already has that link."""
+    """Add a link to the named bridge for each `bridge: NAME` setting, unless the link already exists."""
     if not keys_by_node:
         return
     links = defaultdict[str, dict[str, None]](dict)

@@ -44,8 +44,8 @@ def copy_of(mapping: MarkedDict) -> MarkedDict:
 class Expansion:
     """A topology document whose shorthand syntax is being expanded.
 
-    `data` is the expanded document. `broken` names the entries that could not be generated because of an
-    error, in the format of `Shape.broken`. Later checks use `broken` to suppress follow-up errors.
+    `data` is the expanded document. `broken` names what could not be generated because of an error, such as
+    'hosts/*' for all hosts. Later checks use `broken` to suppress follow-up errors.
     """
 
     def __init__(self, written: MarkedDict) -> None:
@@ -55,7 +55,7 @@ class Expansion:
         self.broken: set[str] = set()
         self.too_large = False
         self.origins: dict[Path, Path] = {}
-        """Maps the path of each generated entry or key to the path of the shorthand that produced it."""
+        """Records which shorthand key produced each generated entry, so that errors can point to that key."""
         self._suggestion_count = 0
 
     def report(self, origin: Origin, message: str, remedy: str, severity: Severity = "error") -> None:
@@ -67,28 +67,31 @@ class Expansion:
             self.findings.append(Finding("error", file, 0, "", *TOO_MANY_ERRORS))
 
     def suggest(self, name: str, known: Collection[str], introduction: str) -> str:
-        """Suggest valid names for an unknown name.
+        """Return a "did you mean" hint for an unknown name.
 
-        The search is slow, so the number of suggestions is limited.
+        The search is slow, so only the first MAX_SUGGESTIONS calls return a hint.
         """
         self._suggestion_count += 1
         return suggest_name(name, known, introduction) if self._suggestion_count <= MAX_SUGGESTIONS else ""
 
     def entries(self, section: str) -> list[tuple[str, MarkedDict]]:
-        """Return the entries of a section that are mappings. Model validation reports the other entries."""
+        """Return (name, settings) for each entry of a section such as `nodes`.
+
+        An entry is skipped if its value is not a mapping. Validation reports that error later.
+        """
         entries = self.data.get(section)
         if not isinstance(entries, MarkedDict):
             return []
         return [(name, entry) for name, entry in entries.items() if isinstance(entry, MarkedDict)]
 
     def replace(self, section: str, name: str, entry: MarkedDict) -> None:
-        """Replace an entry of a section, and keep its position and its line."""
+        """Replace an entry in a section such as `nodes`, keeping the order and the source line number."""
         if self.data[section] is self.written.get(section):
             self.data[section] = copy_of(self.data[section])
         self.data[section][name] = entry
 
     def linked_ends(self) -> Iterator[tuple[str, str]]:
-        """Yield both ends of each well-formed link, once in each direction."""
+        """Yield (A, B) and (B, A) for each well-formed link between A and B."""
         links = self.data.get("links")
         for link in links if isinstance(links, MarkedList) else (links,):
             match link:
@@ -104,7 +107,7 @@ class Expansion:
             links.put(mark({"ends": [first, second]}, origin.place), origin.place)
 
     def omit_link(self) -> None:
-        """Record that a link is missing because of an error that has been reported."""
+        """Record that an error prevented a link from being generated, to suppress follow-up errors."""
         self.broken.add("links/omitted")
 
     def _mutable_links(self, place: Place) -> MarkedList | None:

@@ -1,4 +1,7 @@
-"""Expands the `hosts` key of a LAN or overlay node into one linked bridge on each listed host."""
+"""Expand the shorthand `hosts: [hv1, hv2]` on a LAN or overlay node.
+
+The node is linked to one bridge on each listed host. Missing bridges are added.
+"""
 
 from __future__ import annotations
 
@@ -21,18 +24,19 @@ SPANNING_KINDS: Final = ("lan", "overlay")
 DEFAULT_PREFIX: Final = "br-"
 MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
-"""The maximum total number of links that the `hosts` keys of all nodes may expand to."""
+"""The maximum number of links that the `hosts` shorthand may generate in one topology."""
 MAX_UPLINK_VLANS: Final = 250_000
-"""The maximum total number of VLANs on the uplinks that the `hosts` keys expand to."""
+"""The maximum number of VLANs, summed over all uplinks that the `hosts` shorthand generates."""
 
 _HASH_LENGTH: Final = 6
 
 
 def bridge_name(host: str, prefix: str = DEFAULT_PREFIX) -> str:
-    """Return the name of a host's bridge. The name does not depend on the other hosts.
+    """Return the name of the bridge that is generated for a host, such as 'br-hv1'.
 
-    If the name is too long for a device, it is cut and ends with a hash of the host's name. Applied
-    topologies contain these names, so the algorithm must never change.
+    The result depends only on the arguments. A name that is too long for a Linux device is truncated and ends
+    with a hash of the host's name. Deployed topologies contain these names, so the algorithm must never
+    change.
     """
     name = prefix + host
     if len(name) <= IFNAME_MAX:
@@ -50,9 +54,9 @@ class HostBridges:
         hosts = expansion.data.get("hosts")
         self.hosts: Mapping[str, object] = hosts if isinstance(hosts, MarkedDict) else {}
         self.incomplete = "hosts/*" in expansion.broken or not isinstance(hosts, MarkedDict | None)
-        """This flag is true if bridges may be missing because of an error that is reported separately."""
+        """True if an error in the file may have prevented bridges from being generated."""
         self.added = defaultdict[str, dict[str, MarkedDict]](dict)
-        """Maps each LAN or overlay to the bridges that were added for it."""
+        """Maps each LAN or overlay to the bridges that were generated from its `hosts` list."""
         self._nodes = dict(expansion.entries("nodes"))
         self._names = {name: None for name, node in self._nodes.items() if node.get("kind") in BRIDGE_KINDS}
         self._full_names: dict[str, str] = {}
@@ -66,11 +70,11 @@ class HostBridges:
                 self._declared[str(host)].append(name)
 
     def host_of(self, bridge: str) -> str | None:
-        """Return the host of a local Open vSwitch bridge, or None for any other name."""
+        """Return the host of an Open vSwitch bridge, or None if the bridge is unknown or a remote switch."""
         return self._host_of.get(self._full_names.get(bridge, bridge))
 
     def bridges_for(self, node: str, host: str, prefix: str | None, origin: Origin) -> list[str]:
-        """Return the host's bridges that could be linked to `node`, adding a bridge if the host needs one."""
+        """Return the bridges that could connect a host to a LAN or overlay, adding one if necessary."""
         label = host or self._expansion.data.get("name")
         if not is_name(label):
             self.incomplete = True  # Model validation reports the invalid name later.
@@ -105,9 +109,9 @@ class HostBridges:
         )
 
     def resolve(self, key: BridgeKey) -> str | None:
-        """Return the bridge that a `bridge` key names, or report that there is no such bridge.
+        """Return the bridge that `bridge: NAME` refers to, or report an error and return None.
 
-        The full name of a host's bridge is accepted even if the name of the device had to be shortened.
+        If a generated bridge name was shortened to fit the Linux limit, the unshortened name is accepted too.
         """
         name, expansion = key.bridge or "", self._expansion
         if name in self._names:
@@ -144,13 +148,13 @@ class HostBridges:
 
 
 def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys]) -> HostBridges:
-    """Add the bridges and the links that the `hosts` keys of LANs and overlays stand for."""
+    """Link each LAN and overlay to a bridge on every host in its `hosts` list. Add missing bridges."""
     bridges = HostBridges(expansion)
     planned_links: list[tuple[str, str, list[str], Origin]] = []
     vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
-            # A `hosts` key is invalid on this kind of node. Model validation reports the error later.
+            # Only LANs and overlays may have a `hosts` key, so validation will reject the key here.
             bridges.incomplete |= "hosts" in node
             continue
         if "hosts" not in node and "bridge_prefix" not in node:
@@ -182,9 +186,9 @@ def _describe_host(host: str) -> str:
 
 
 def _count_vlans(node: MarkedDict) -> int:
-    """Return the number of VLANs on each uplink to a LAN.
+    """Return how much one uplink to this LAN counts towards the limit MAX_UPLINK_VLANS.
 
-    Each interface of a bond, except for the first interface, counts as one more VLAN.
+    The result is the number of VLANs. A bond of N interfaces adds N - 1.
     """
     trunk, interface = node.get("trunk"), node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
@@ -231,9 +235,9 @@ def _read_prefix(expansion: Expansion, name: str, node: MarkedDict, bridges: Hos
 
 
 def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: HostBridges) -> dict[str, Origin]:
-    """Return the hosts that the `hosts` key of a node names.
+    """Return the hosts that a LAN or overlay lists under its `hosts` key.
 
-    If the file declares no hosts, `hosts: all` refers to the single implicit host HOME.
+    If the file declares no hosts, `hosts: all` means the single host that runs the topology.
     """
     value = node.get("hosts")
     if value is None:
@@ -261,7 +265,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
 def _connected_hosts(
     expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], bridges: HostBridges
 ) -> set[tuple[str, str | None]]:
-    """Return the (node, host) pairs that the file already connects with a link or an uplink."""
+    """Return the pairs (LAN or overlay, host) that are already connected and need no generated link."""
     lan_of = {
         name: node["lan"]
         for name, node in expansion.entries("nodes")

@@ -1,4 +1,4 @@
-"""Expands `hosts` and `tenants` that are written as lists of names."""
+"""Expand shorthand such as `hosts: [hv1, hv2]` and `tenants: [shop, lab]` into mappings."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _EXAMPLES: Final = {
     "hosts": ("[hv1, hv2]", "{hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}"),
     "tenants": ("[shop, lab]", "{shop: {description: the web shop}}"),
 }
-"""Error messages use these examples, which show each section as a list and as a mapping."""
+"""Examples for error messages that show how to write `hosts` and `tenants` as a list or a mapping."""
 
 
 def expand_name_lists(expansion: Expansion) -> None:

@@ -8,14 +8,14 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
 
 _PLACEHOLDER: Final = "unnamed"
-"""The tenant name that is used if the file's tenant name is malformed. Such a file is never applied."""
+"""A placeholder for a malformed tenant name, so that validation can continue. The file is still rejected."""
 
 
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
-    """Assign the file's only tenant to each network, endpoint and router that names no tenant.
+    """Fill in the missing `tenant` of each network, endpoint and router if there is only one tenant.
 
-    A file without tenants gets a tenant that is named after the topology. If `partial` is true, no tenant is
-    created, because a partial document does not contain the topology's real name.
+    If the file declares no tenants, create a tenant with the topology's name. `partial` is true if the file
+    is only a fragment of a topology. A fragment lacks the topology's name, so no tenant is created.
     """
     owned = [
         (section, name, entry)

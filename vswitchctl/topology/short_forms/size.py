@@ -15,7 +15,7 @@ from vswitchctl.topology.short_forms.expansion import Expansion, Origin
 
 
 def check_size(expansion: Expansion) -> None:
-    """Report an error if the expansion has made the document larger than a file may be."""
+    """Report an error if a topology exceeds the file size limits after its shorthand is expanded."""
     if not expansion.origins or expansion.too_large:
         return
     values = characters = 0
