@@ -62,11 +62,10 @@ def reject(frame: bytes) -> bytes | None:
 
 
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
-    """Return two empty TCP segments that acknowledge all data up to the end of the given segment.
+    """Return one empty TCP ACK for each direction of the connection that `frame` belongs to.
 
-    The first segment comes from the receiver of `frame`, and the second segment comes from its sender. The
-    receiver's window is unknown, so its segment advertises the maximum. Return None if `frame` opens or
-    closes a connection.
+    The first ACK acknowledges `frame`. It advertises the maximum window, because the real window is unknown.
+    Return None if `frame` has the SYN, FIN or RST flag.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not packet.first or len(packet.payload) < 20:
@@ -83,10 +82,9 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
 
 
 def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
-    """Return an empty TCP ACK segment from the receiver of `frame` to its sender.
+    """Return an empty TCP ACK that replies to `frame` without acknowledging its data.
 
-    The segment does not acknowledge the data in `frame`: its acknowledgement number is the sequence number of
-    `frame` minus `older`. Return None if `frame` opens or resets a connection.
+    `older` is subtracted from the acknowledgement number. Return None if `frame` has the SYN or RST flag.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:
@@ -185,7 +183,7 @@ def _build_error(
     """Return an ICMP error that quotes the packet, or None if the standards forbid an error."""
     if not _may_reply_to(packet) or _is_error(packet):
         return None
-    header_bytes = 28 if packet.version == 4 else 48  # The error has an IP header and an ICMP header.
+    header_bytes = 28 if packet.version == 4 else 48  # Leave room for the IP and ICMP headers.
     quoted = packet.whole[: MAX_ERROR_BYTES[packet.version] - header_bytes]
     receiver = Station(packet.src_mac, packet.src)
     return frames.icmp_error(Station(source_mac, source), receiver, kind, code, quoted, mtu)

@@ -1,12 +1,11 @@
 """The flows that terminate VXLAN and Geneve tunnels on the underlay bridge.
 
-The underlay bridge contains the network device that leads to the other hosts. The kernel also receives every
-frame of that device, so table underlay drops most frames. Tunnel packets, ARP and neighbour advertisements go
-to the bridge's local port. Open vSwitch decapsulates packets and learns neighbours only on output to such a
-port with an IP address.
+The underlay bridge contains the NIC that leads to the other hosts. Open vSwitch decapsulates packets and
+learns neighbours only at a local port with an IP address. The flows therefore send tunnel packets, ARP and
+neighbour advertisements to the bridge's local port. They drop the remaining frames, because the kernel
+receives its own copy from the NIC.
 
-On all other bridges, table output drops forged tunnel packets that Open vSwitch would also decapsulate. See
-`features/tunnels/forged_packets.py`.
+All other bridges drop forged tunnel packets. See `features/tunnels/forged_packets.py`.
 """
 
 from __future__ import annotations
@@ -40,7 +39,10 @@ TUNNEL = 100
 """The priority of all flows in table underlay. One priority is enough, because the flows do not overlap."""
 
 FORGED = 200
-"""The priority that drops forged tunnel packets in table output. It overrides all output flows."""
+"""The priority of the flows that drop forged tunnel packets.
+
+They override normal forwarding in table output.
+"""
 
 _OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])
 _NATIVE = Template(UNDERLAY, TUNNEL, {IN_PORT: Var("port")}, [output(Var("to"))])
@@ -102,8 +104,8 @@ class Underlay:
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows that connect one bridge to the underlay network.
 
-        Tunnel packets, ARP and neighbour discovery pass between Open vSwitch and the underlay device. If the
-        host shares a trunk with the bridge, untagged frames pass between the trunk and the host's own port.
+        The flows carry tunnel packets, ARP and neighbour discovery. If the host itself uses the native VLAN
+        of a trunk uplink, the flows also carry the host's untagged traffic.
         """
         for switch_port in switch.ports:
             if switch_port.native is not None:

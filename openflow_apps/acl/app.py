@@ -1,20 +1,19 @@
 """The ACL app, which implements stateful firewall rules with conntrack.
 
-Each interface has its own conntrack zone. Ports with the same set of ACLs share the flows of the rules.
+Each interface has its own conntrack zone. Interfaces with the same ACLs share their rule flows. A packet
+passes four tables, whose names end in `_from` (outbound) or `_to` (inbound):
+- ct (40, 90) sends the packet through conntrack.
+- acl_set (45, 95) selects the interface's ACLs. This step comes second, because the ACLs may change while the
+  packet is in conntrack.
+- acl (50, 100) checks the rules.
+- commit (55, 105) commits the connection or drops the packet.
 
-A packet passes four tables in each direction: ct, acl_set, acl and commit. The outbound tables have the
-suffix `_from` (40, 45, 50, 55), and the inbound tables have the suffix `_to` (90, 95, 100, 105). Conntrack
-preserves the registers, but the flows may change while a packet is in conntrack. The ACLs of an interface are
-therefore looked up after conntrack, so that the result is never outdated.
+The rules check every packet from a connection's initiator. Revoking a rule therefore also blocks its open
+connections, including their replies.
 
-The rules check every packet in the original direction of a connection. Revoking a rule therefore ends the
-connections that the rule allowed. The switch marks such a connection, and drops its replies from then on.
-
-Open vSwitch cannot match the ports of a fragment, but conntrack reassembles the packet and reports the ports
-for the first fragment. Stateful rules therefore match the ports or the ICMP type of the connection. In the
-original direction, these values equal the packet's own values. For later fragments, Open vSwitch 3.1 reports
-only the connection state. Later fragments are allowed, because the rules check the first fragment and the
-receiver cannot reassemble the packet without that fragment.
+Open vSwitch cannot match the TCP or UDP ports of an IP fragment. Stateful rules therefore match the ports or
+the ICMP type that conntrack reports. Open vSwitch 3.1 reports them only for the first fragment. Later
+fragments are allowed, because they are useless without the first.
 """
 
 from __future__ import annotations
@@ -46,10 +45,7 @@ def _cached_rule_flows(rule: AclRule, number: int) -> tuple[Entry, ...]:
 
 @lru_cache(maxsize=16384)
 def _rule_cache(_owner: Owner, _position: int, _number: int) -> Latest[tuple[Entry, ...]]:
-    """Return the cache that holds the compiled flows of one ACL rule.
-
-    The arguments only identify the rule. If the rule changes, its new flows replace the cached flows.
-    """
+    """Return the cache for one ACL rule, which keeps the compiled flows until the rule changes."""
     return Latest(lambda rule, number: tuple((TO if rule.inbound else FROM).rule(rule, number)))
 
 

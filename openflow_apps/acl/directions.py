@@ -56,17 +56,15 @@ from vswitchctl.pipeline.tables import (
 )
 
 FLOOD_TO_SENDER, UNFILTERED, UNTRACKED_ICMP, TRACKED, UNTRACKABLE, DEFAULT = 130, 120, 110, 100, 90, 0
-"""The flow priorities in tables ct_from and ct_to.
+"""The flow priorities in tables ct_from and ct_to, which send packets to conntrack.
 
 From highest to lowest, the flows match:
-- the copy of a flooded frame that would return to its sender,
+- flooded frames that would return to their sender,
 - packets that are exempt from ACLs,
 - ICMP messages that belong to no connection,
-- IP packets of a port with ACLs,
-- other frames of a port with ACLs,
+- IP packets of an interface with ACLs,
+- non-IP frames of an interface with ACLs,
 - all remaining frames.
-
-The acl_set tables use `TRACKED` for ports with ACLs, and `DEFAULT` for all other ports.
 """
 
 REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
@@ -103,10 +101,7 @@ def _match_flags(*flags: int) -> tuple[int, int]:
 
 
 class Direction:
-    """The ACL tables and flow templates for either inbound or outbound packets.
-
-    `peer` holds the match fields for the remote address, under the keys 4 (IPv4), 6 (IPv6) and 0 (MAC).
-    """
+    """The ACL tables and flow templates for either inbound or outbound packets."""
 
     def __init__(
         self, tables: tuple[Table, Table, Table, Table, Table], port: Field | Bits, peer: dict[int, Field]
@@ -121,7 +116,7 @@ class Direction:
             self.set, TRACKED, {port: Var("port")}, [load(ACL_SET, Var("set"))], self.acl
         )
         untrackable = Template(self.ct, UNTRACKABLE, {port: Var("port")})
-        # Drop a flooded frame's copy for its own sender, because conntrack would treat it as inbound.
+        # Do not flood a frame back to its sender, because conntrack would see it as inbound traffic.
         drop_own_flood = (
             [Template(CT_TO, FLOOD_TO_SENDER, {f.IN_PORT: Var("port"), OUT_PORT: Var("port")})]
             if self.inbound
@@ -131,9 +126,9 @@ class Direction:
             False: (*tracked, select_acl_set, *drop_own_flood),
             True: (*tracked, select_acl_set, *drop_own_flood, untrackable),
         }
-        """The flow templates that send a port's packets through conntrack to the port's ACL rules.
+        """The flow templates that send an interface's packets through conntrack and then to its ACLs.
 
-        Use the key True for a port that has rules in this direction. Those templates also drop non-IP frames.
+        The dictionary key says whether any ACL rules apply. If rules apply, non-IP frames are dropped.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
@@ -154,10 +149,10 @@ class Direction:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
     def _untracked_icmp_templates(self) -> Iterator[Template]:
-        """Yield the flow templates that let ICMP types bypass conntrack if it cannot track them.
+        """Yield the flow templates that send untrackable ICMP types straight to the ACL rules.
 
-        The ACL rules still check these packets. The inbound flows first reset the ACL verdict. Otherwise,
-        each copy of a flooded packet would inherit the verdict for the previous copy.
+        A flooded packet is checked once for each receiver. The inbound flows therefore clear the verdict
+        first, so that one receiver's verdict does not affect the next receiver.
         """
         reset_verdict = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
         for protocol, icmp_types in UNFOLLOWED.items():
@@ -184,7 +179,10 @@ class Direction:
             yield Template(self.acl, REPLY - 2, later, goto=self.commit)
 
     def _commit_templates(self) -> Iterator[Template]:
-        """Yield the templates that commit new connections, and update ct_mark if the ACL verdict changes."""
+        """Yield the flow templates that record the ACL verdict in conntrack.
+
+        The flows commit allowed connections. After a rule change, they block or unblock open connections.
+        """
         established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (0, 1)}
         ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
         end, resume = ([load(ENDED_MARK, value)] for value in (1, 0))
@@ -210,10 +208,10 @@ class Direction:
         yield Template(self.commit, DEFAULT, {}, goto=NEXT)
 
     def _reject_templates(self) -> Iterator[Template]:
-        """Yield the templates that drop a rejected packet and trigger a TCP reset or an ICMP error.
+        """Yield the flow templates that reject a packet with a TCP reset or an ICMP error.
 
-        Only unicast packets that were not flooded get a reply. Only the real destination may reply, and the
-        switch does not know which copy of a flooded packet reaches that destination.
+        Multicast and flooded packets are dropped silently. They reach many ports, and the switch must reply
+        only on behalf of the intended receiver.
         """
         punted = tenant_punt(Opcode.REJECT_RECEIVER if self.inbound else Opcode.REJECT_SENDER, self.commit)
         match: Match = {REJECTED: 1, f.ETH_DST: (0, f.GROUP_BIT)}
@@ -250,7 +248,7 @@ class Direction:
         return (template(mark) for template in self._states)
 
     def open(self, number: int, mark: int) -> Iterator[Flow]:
-        """Yield the flows that allow all packets of this direction, even if conntrack finds them invalid."""
+        """Yield the flows that allow all inbound or all outbound packets, including invalid packets."""
         match: Match = {ACL_SET: number}
         yield flow(self.acl, OPEN, match, goto=self.commit, cookie=mark)
         untracked: Match = {ACL_SET: number, f.CT_STATE: _match_flags(INV)}
@@ -259,7 +257,10 @@ class Direction:
             yield allow_echo_replies(number, mark)
 
     def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
-        """Return the flows of one rule. `number` identifies the ACL set that contains the rule."""
+        """Return the flows of one ACL rule.
+
+        Interfaces with the same list of ACLs share these flows. `number` is the ID of that list.
+        """
         return flows_of_rule(self.side, rule, number)
 
 

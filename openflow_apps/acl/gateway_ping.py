@@ -1,11 +1,11 @@
 """Apply an endpoint's ACLs to the ping replies that it receives from its gateway.
 
-These replies cannot use conntrack. The switch builds a reply by rewriting the echo request. The Linux kernel
-cannot change ICMP fields, so ovs-vswitchd rewrites the packet and then executes each remaining action
-separately (dpif_execute_with_help in lib/dpif.c). The result of a `ct` action would not reach the next table.
+The switch builds a reply by rewriting the request. A register records whether conntrack tracked the request,
+and the ACL flows check that register for the reply.
 
-Instead, a register records whether conntrack has a connection for the echo request. The flows for the reply
-read that register.
+The reply itself cannot pass through conntrack. Linux cannot rewrite ICMP fields, so ovs-vswitchd handles the
+packet and runs each action separately (dpif_execute_with_help in lib/dpif.c). The result of a `ct` action
+would be lost.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _REPLIES: tuple[Match, ...] = tuple(
     }
     for version, protocol, kind in ((4, f.PROTO_ICMP, 0), (6, f.PROTO_ICMPV6, 129))
 )
-"""The matches for a gateway's echo replies. Unlike the replies of endpoints, these replies are untracked."""
+"""The matches for ping replies from a gateway. These replies are recognised by having skipped conntrack."""
 
 # The flows for ping replies have a priority below stateless ACL rules and above stateful ACL rules.
 _ECHO_REPLY_TEMPLATES = [
@@ -50,7 +50,10 @@ _ECHO_REPLY_TEMPLATES = [
 
 
 def record_commit_action() -> Action:
-    """Return the action that notes in a register that the packet's connection was just committed."""
+    """Return the action that flags a packet as committed to conntrack.
+
+    If the packet is a ping to the gateway, the flag lets the reply pass the ACLs.
+    """
     return load(_COMMITTED_NOW, 1)
 
 

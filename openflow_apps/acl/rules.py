@@ -25,11 +25,11 @@ from vswitchctl.pipeline.tables import Table
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
 """The flow priorities in tables acl_from and acl_to.
 
-Stateless rules are checked first, then the connection state, and then stateful rules. `OPEN` is for the flow
-that allows all traffic in a direction without rules.
+Stateless rules are checked first, then the connection state, and then stateful rules. The lowest priority,
+`OPEN`, allows all traffic if there are no rules.
 
-The priorities of the rules count down from `STATELESS` or `STATEFUL` in rule order. Each of the two ranges
-has room for 32 ACLs with 1000 rules each.
+Each rule has its own priority, counting down from `STATELESS` or `STATEFUL`. There is room for 32 ACLs with
+1000 rules each.
 """
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
@@ -53,17 +53,16 @@ VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
         *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
     )
 )
-"""The match fields that become variables in the flow template of an ACL rule.
+"""The match fields in which the flows of one ACL rule differ, such as addresses and TCP ports.
 
-The flows of one rule differ in addresses, ports and conjunction IDs. The rest of a match never depends on
-these values, so the flows can share a template.
+The rest of each flow is identical, so it is built only once, as a template.
 """
 
 
 MAX_CACHED_TEMPLATES = 4096
-"""The maximum number of cached templates.
+"""The maximum number of cached flow templates for ACL rules.
 
-Port ranges use up to 16 masks, and each mask needs its own template.
+A TCP or UDP port range is matched with up to 16 bit masks, and each mask needs its own template.
 """
 
 _SET = Var("set")
@@ -74,7 +73,8 @@ _DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE,
 class RuleTables(NamedTuple):
     """The OpenFlow tables that inbound or outbound ACL rules use.
 
-    `peer` holds the match fields for the remote address, under the keys 4 (IPv4), 6 (IPv6) and 0 (MAC).
+    `peer` maps an IP version to the packet field that holds the remote address. The key 0 stands for MAC
+    addresses.
     """
 
     acl: Table
@@ -84,10 +84,9 @@ class RuleTables(NamedTuple):
 
 
 class _Terms(NamedTuple):
-    """A batch of an ACL rule's addresses or ports with the same mask, such as all its /24 prefixes.
+    """An ACL rule's addresses or port numbers that share one mask, such as all its /24 prefixes.
 
-    Each value becomes one flow, and replaces the placeholder 0 in `match`. If the rule accepts any address or
-    any port, `field` is None and one flow is enough.
+    Each value becomes one flow. `field` is the packet field to match, or None if the rule accepts any value.
     """
 
     match: Match
@@ -124,7 +123,7 @@ def _count_values(some: Iterable[_Terms]) -> int:
 
 
 def _match_first_value(terms: _Terms) -> Match:
-    """Return the match for the first address or port in `terms`."""
+    """Return the OpenFlow match for the first of the given addresses or port numbers."""
     if terms.field is None:
         return terms.match
     _, mask = cast("tuple[int, int]", terms.match[terms.field])
@@ -132,7 +131,7 @@ def _match_first_value(terms: _Terms) -> Match:
 
 
 class _RuleFlowBuilder:
-    """Builds the flows of one rule. Flows that differ only in an address or a port share a template."""
+    """Builds the OpenFlow flows of one ACL rule."""
 
     def __init__(self, side: RuleTables, rule: AclRule, number: int) -> None:
         self._side = side
@@ -143,9 +142,9 @@ class _RuleFlowBuilder:
         self.conjunctive = False
 
     def verdict(self, base: Match, terms: _Terms) -> Iterator[Entry]:
-        """Yield a flow that applies the rule's verdict for each address or port in `terms`.
+        """Yield the flows that allow, deny or reject traffic for the given addresses or port numbers.
 
-        If the rule logs only the packet that opens a connection, each address or port needs three flows.
+        If the rule logs only new connections, the first packet of a connection gets a separate flow.
         """
         match = {**base, **terms.match}
         if self._rule.logs_opening:
@@ -182,7 +181,7 @@ class _RuleFlowBuilder:
     def _flows(
         self, match: Match, terms: _Terms, actions: list[Action], goto: Table | None, **values: int
     ) -> Iterable[Entry]:
-        """Return a flow with the given actions for each address or port in `terms`."""
+        """Return one flow for each of the given addresses or port numbers."""
         shape: dict[Field | Bits, MatchValue] = {ACL_SET: _SET, **match}
         for target, match_value in match.items():
             if (

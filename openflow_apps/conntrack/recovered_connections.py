@@ -1,23 +1,16 @@
-"""Recover a TCP connection that conntrack has lost, if the server sends the next segment.
+"""Recover the TCP connections that userspace conntrack loses when ovs-vswitchd restarts.
 
-The userspace datapath loses all connections when ovs-vswitchd restarts. A segment from the client creates the
-connection again. A segment from the server looks like a connection in the opposite direction, which the ACL
-rules may deny.
+If the client sends the next segment, the connection recovers by itself. If the server sends first, conntrack
+mistakes the server for the initiator, and the ACLs may deny the segment.
 
-Only the client knows whether the connection exists, so the daemon probes the client with an old segment. TCP
-acknowledges an old segment of an existing connection, and otherwise sends a reset (RFC 9293 section 3.10.7).
-No data passes until the client has confirmed a connection that the rules allow.
-
-- After the server's segment is denied, `start_recovery` sends an empty segment through conntrack on behalf of
-  the client. If the connection is still unknown, the switch commits it and marks it as ended. The rules for
-  the client's direction then check the empty segment.
-- If the rules allow that segment, `probe_client` sends the probe to the client.
-- If the client acknowledges the probe, the connection continues with the client as its initiator. The server
-  retransmits the denied segment.
-- If the client sends a reset, the switch drops the reset unless the rule's action is `reject`. A port scan
-  therefore gains no information.
-- If the client does not reply, the server's next segment is also denied and starts the recovery again. The
-  client may be a VM that is paused for a live migration.
+The daemon then checks whether the ACLs allow the client to open the connection. If they do, the daemon probes
+the client with an old sequence number (RFC 9293 section 3.10.7). No data passes in the meantime. The probe
+has three possible results:
+- The client sends an ACK, so the connection exists. Traffic resumes when the server retransmits.
+- The client sends a reset, so the connection does not exist. To defeat port scans, the switch forwards the
+  reset only if the ACL action is `reject`.
+- The client is silent, for example because it is paused for a live migration. The server's next segment
+  triggers a new probe.
 """
 
 from __future__ import annotations
@@ -69,14 +62,13 @@ MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
 """The bits of ct_mark that the ACL and conntrack flows use."""
 
 UNCONFIRMED_MARK = ENDED | ASKED
-"""The ct_mark value of a lost connection that the client has not confirmed yet."""
+"""The ct_mark value that blocks a recovered TCP connection until its client replies to a probe."""
 
 PROBE_SEQUENCE_OFFSET = 1 << 28
-"""The offset that is subtracted from a TCP sequence number to make a probe look like an old segment.
+"""The amount by which a probe's TCP sequence number is lowered, so that the client replies with an ACK.
 
 The offset must exceed the client's TCP window. Real windows are a few MiB, although RFC 7323 section 2.3
-allows up to 1 GiB. The offset is subtracted at most twice. The total stays below half of the sequence space,
-beyond which old numbers look new.
+allows 1 GiB. The offset may be subtracted twice, and the total must stay below 2^31 to avoid wraparound.
 """
 
 _FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
@@ -126,9 +118,9 @@ class Stage(NamedTuple):
             )
 
     def _committing(self) -> Iterator[Template]:
-        """Yield the flow templates that add a lost TCP connection to conntrack as unconfirmed.
+        """Yield the flow templates that recreate the missing conntrack entry of a TCP connection.
 
-        The recovery stops if conntrack has regained the connection in the meantime.
+        The connection stays blocked until its client replies to a probe. An existing entry is not changed.
         """
         mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
         rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
@@ -141,7 +133,7 @@ class Stage(NamedTuple):
         yield Template(self.set, ALREADY_TRACKED, unknown)
 
     def unanswered(self) -> Iterator[Template]:
-        """Yield the template that denies the server's segments until the client confirms the connection."""
+        """Yield the flow template that blocks a TCP server's segments during connection recovery."""
         unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)}
         yield Template(self.acl, ENDED_REPLY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
 
@@ -151,15 +143,15 @@ TO = Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, inbound=True)
 
 
 def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
-    """Start to recover a lost TCP connection after the ACL rules denied a segment from the server.
+    """Start to recover a TCP connection that conntrack has lost.
 
-    The packet-out sends an empty segment through conntrack and the rules on behalf of the client.
+    `packet` is a server segment that the ACLs denied. Simulate a segment from the client, to test whether the
+    ACLs allow the client to open the connection.
     """
     opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
     if opening is None:
         return
-    # If an outbound rule denied the server's segment, the TCP client is the remote peer.
-    # If an inbound rule denied the server's segment, the TCP client is the local interface.
+    # The denied segment came from the TCP server, so the client is remote if the segment was outbound.
     from_peer = packet.table == COMMIT_FROM.id
     port = packet.in_port if from_peer else packet.register(OUT_PORT)
     registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)} | {ASKING: 1}

@@ -1,16 +1,13 @@
 """Keep a VM's TCP connections open on the destination host of a live migration.
 
-The userspace conntrack of Open vSwitch can learn a connection only from packets
-(`drivers/conntrack/packets.py`), and the daemon does not know the real sequence numbers. A connection is
-therefore transferred in three steps:
-
-- The daemon commits a placeholder connection in the reverse direction. Its ct_state is usually invalid, so
-  the flows read a packet's direction from ct_mark. The server's packets are allowed.
-- The client's first packet renews the connection. The packet looks like a reply, so the ct flag 'force'
-  replaces the placeholder with an entry that has the real sequence numbers. The ACL rules then check the
-  packet.
-- The daemon receives a copy of that packet, and sends an empty segment from each side through conntrack. The
-  connection then has the normal timeout. With packets from only one side, it would expire after 30 s.
+Userspace conntrack can learn a connection only from packets (`drivers/conntrack/packets.py`), but the daemon
+does not know the TCP sequence numbers. The transfer therefore has three steps:
+- The daemon creates a placeholder conntrack entry with client and server swapped. The server's packets can
+  now pass. The flows recognise them by ct_mark, because their ct_state is usually invalid.
+- The client's next packet supplies the sequence numbers, and `ct(force)` replaces the placeholder with a real
+  entry. The ACL rules check this packet.
+- The daemon simulates one ACK from each side. Without traffic in both directions, the entry would expire
+  after 30 s.
 """
 
 from __future__ import annotations
@@ -53,16 +50,18 @@ CONFIRM = 70
 """The priority of the flow that notifies the daemon when a migrated VM's connection is recreated."""
 
 NOT_RELATED = (0, 4)
-"""The ct_state match -rel, which excludes ICMP errors.
+"""The ct_state value and mask that exclude related packets, such as ICMP errors.
 
-An ICMP error has the ct_mark of the connection that it refers to, and would otherwise end that connection.
+An ICMP error shares the ct_mark of its TCP connection. Handling the error like a TCP segment would break the
+connection.
 """
 
 
 class Stage(NamedTuple):
     """The ACL tables for either inbound or outbound packets.
 
-    `opener` is the ct_mark value that identifies the connections opened in this direction.
+    `opener` is a ct_mark value that says which side opened a connection: the VM (outbound) or its peer
+    (inbound).
     """
 
     set: Table
@@ -72,31 +71,30 @@ class Stage(NamedTuple):
     opener: int
 
     def renewing(self) -> Iterator[Template]:
-        """Yield the ACL flow templates for the connections that a VM kept during a live migration.
+        """Yield the flow templates that let a VM's TCP connections continue after a live migration.
 
-        A packet from the client recreates the conntrack entry. Replies are allowed, and all other packets are
-        dropped.
+        The client's next packet recreates the conntrack entry. Until then, only the server's packets pass.
         """
         zone: Match = {ZONE: Var("zone"), f.CT_STATE: NOT_RELATED}
         mask = CARRIED | FROM_PORT
-        # A packet caches its conntrack entry until ct_clear (set_cached_conn in lib/conntrack.c).
+        # Run ct_clear, or Open vSwitch reuses the old conntrack entry (set_cached_conn in lib/conntrack.c).
         # The ct_clear action takes effect only if a ct action follows it.
-        # A clone commits the connection, so that the original packet can look up the new conntrack entry.
+        # Commit a copy of the packet, so that the original packet can look up the new conntrack entry.
         force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
             opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
             yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
         reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
-        # Clear the conntrack state of outbound replies.
-        # Without ct_clear, an invalid packet stays invalid in the zone of a NAT router or of the receiver.
+        # Conntrack usually flags the replies of a freshly migrated VM as invalid.
+        # Clear the invalid flag, or the packet would also count as invalid in the next conntrack zone.
         yield Template(
             self.acl, ALLOW_TRANSFERRED, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next
         )
         yield Template(self.acl, DROP_TRANSFERRED, {**zone, f.CT_MARK: (CARRIED, CARRIED)})
 
     def confirming(self) -> Iterator[Template]:
-        """Yield the flow template that copies a packet to the daemon if it recreated a conntrack entry."""
+        """Yield the flow template that notifies the daemon when a conntrack entry has been recreated."""
         match: Match = {ZONE: Var("zone"), f.CT_MARK: (RENEWED, RENEWED)}
         yield Template(self.commit, CONFIRM, match, tenant_punt(Opcode.RENEWED, self.commit), goto=self.next)
 
@@ -120,9 +118,9 @@ def confirming(port: PortAcl) -> Iterator[Flow]:
 
 
 def confirm_connection(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send a TCP acknowledgement from each side through conntrack, so that the connection is established.
+    """Make conntrack treat a migrated TCP connection as established.
 
-    The second segment clears the RENEWED bit of ct_mark. Neither segment leaves the switch.
+    Simulate one ACK from each side. Neither ACK leaves the switch.
     """
     segments = acknowledgements(packet.data)
     if segments is not None:

@@ -1,11 +1,9 @@
 """The flows between endpoints and the DHCP and DNS service (dnsmasq) on their bridge.
 
-The flows label this traffic by setting the register `mesh` to SERVICE. Labelled frames bypass ACLs and never
-leave the bridge, so no other host receives a client's request. The service can therefore use the same MAC
-address on every bridge.
+This traffic never leaves the bridge, so dnsmasq can use the same MAC address on every bridge.
 
-Because its frames bypass ACLs, the service may send only from its own IP addresses. This check stops the
-service's network namespace from forwarding packets around the ACLs.
+The traffic also bypasses ACLs. To prevent abuse as a route around the ACLs, dnsmasq's network namespace may
+send only from its own IP addresses.
 """
 
 from __future__ import annotations
@@ -32,11 +30,11 @@ from vswitchctl.pipeline.tables import (
 )
 
 TO_SERVICE, FORWARD, DROP_OTHER = 123, 122, 121
-"""The priorities of the DHCP and DNS service's flows in table arp_nd.
+"""The flow priorities in table arp_nd for frames to dnsmasq, the DHCP and DNS server.
 
-- `TO_SERVICE` is for requests to the service.
-- `FORWARD` is for ARP and transit traffic to the service's MAC address.
-- `DROP_OTHER` is for all remaining frames to that MAC address, which are dropped.
+- `TO_SERVICE` is for requests that dnsmasq handles.
+- `FORWARD` is for ARP, and for packets from clients that use dnsmasq as their router.
+- `DROP_OTHER` is for all remaining frames, which are dropped.
 """
 
 NOT_FORWARDED = 110
@@ -84,7 +82,7 @@ _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_ICMPV6, f.ICMPV6_TYPE: 1}),
 )
 # The DHCP service receives every DHCP request, regardless of the destination address.
-# Linux drops unicasts from 0.0.0.0 or to an old server address, so DHCPv4 requests become broadcasts.
+# Rewrite DHCPv4 requests as broadcasts, because Linux drops unicasts from 0.0.0.0 or to an old server IP.
 _CLIENTS = {
     4: [
         _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
@@ -113,7 +111,7 @@ _TO_OWN_ADDRESS = {
     6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
 # The DHCP service sends the router advertisements, so clients use its MAC address as their next hop.
-# Redirect transit traffic from the DHCP service's MAC address to the gateway.
+# If a client uses the DHCP service as its router, redirect the packets to the real gateway.
 _ROUTED = Template(
     ARP_ND,
     FORWARD,
@@ -123,7 +121,7 @@ _ROUTED = Template(
 )
 # The DHCP service sends neighbour solicitations from the gateway's IP address.
 # A client may send its neighbour advertisement to the MAC address of the DHCP service or of the gateway.
-# The gateway never resolves link-local addresses, so advertisements for them go to the DHCP service.
+# Deliver link-local neighbour advertisements to the DHCP service, because the gateway never requests them.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""
@@ -191,7 +189,7 @@ def _leaves_bridge(port: SwitchPort) -> bool:
 
 @dataclass(frozen=True)
 class Dhcp:
-    """The DHCP app. It has no tables, and adds its flows to the tables of switching and port security."""
+    """The app that compiles the flows for DHCP and DNS traffic. It has no OpenFlow tables of its own."""
 
     name: str = "dhcp"
     tables: tuple[Table, ...] = ()

@@ -1,7 +1,8 @@
-"""Flows that let an endpoint with an outdated IPv4 address reach its DHCP service despite port security.
+"""Let an endpoint reach its DHCP server after its assigned IPv4 address has changed.
 
-A client renews its lease from the leased address (RFC 2131 section 4.4.5), and learns of a new address only
-when the server refuses the renewal. None of these flows forwards a frame with the outdated source address.
+The endpoint renews its lease from the old address (RFC 2131 section 4.4.5), which port security now blocks.
+The renewal must reach the server, because only a refusal makes the endpoint request a new address. The flows
+never forward a packet with the old address as its source.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from vswitchctl.pipeline.registers import NETWORK, SCRATCH
 from vswitchctl.pipeline.tables import NEXT, PORT_SECURITY, SOURCE_ADDRESS
 
 ARP_FOR_SERVER, RENEWAL = 106, 80
-"""The priorities of the lease renewal flows in tables port_security and source_address.
+"""The priorities of the flows that let a client with an outdated IP address renew its DHCP lease.
 
-They are below the flows that allow valid sources, and above the flows that drop spoofed sources.
+These flows override the port security flows that drop spoofed packets.
 """
 
 _BROADCAST = 0xFFFFFFFFFFFF
@@ -69,8 +70,8 @@ def _arp_reply(match: Match) -> Template:
 
 # Reply to ARP requests for the DHCP server, because a client needs its MAC address to renew a lease.
 _RESOLVE_SERVER = _arp_reply({f.ETH_DST: _BROADCAST, f.ARP_TPA: Var("address")})
-# After a subnet change, a client sends ARP requests for a server address that the switch no longer knows.
-# Clients refresh ARP entries by unicast (RFC 1122 section 2.3.2.1), so match the server's unchanged MAC.
+# After a subnet change, a client still sends ARP requests for the DHCP server's old IP address.
+# Match the DHCP server's MAC address, because clients refresh ARP by unicast (RFC 1122 section 2.3.2.1).
 _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})
 
 
@@ -87,6 +88,6 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
     yield _RENEWAL(mark, network=service.tag)
     for address, mac in server_macs.items():
         yield _RESOLVE_SERVER(mark, **shared, mac=mac, address=address)
-    # The DHCP service sends ARP requests from the gateway's IP, so clients may have cached either MAC.
+    # The DHCP service and the gateway can share an IP address, so accept the MAC addresses of both.
     for mac in sorted({service.mac, *server_macs.values()}):
         yield _CONFIRM_SERVER(mark, **shared, mac=mac)

@@ -1,9 +1,9 @@
-"""Record the ports that receive spanning tree BPDUs, without sending packets to the daemon.
+"""Record which switch ports receive spanning tree BPDUs.
 
-The switch stores the ports in table bpdus, which processes no frames. BPDUs from an uplink are forwarded like
-other frames of its network, so that physical switches can detect a loop through this host. BPDUs from
-endpoints with port security are dropped, because a physical switch with BPDU guard would shut down this
-host's port.
+The switch stores each port as a learned flow in table bpdus, without involving the daemon.
+
+BPDUs from uplinks are forwarded, so that physical switches can detect a loop through this host. Port security
+drops BPDUs from endpoints, because they could trigger BPDU guard on a physical switch.
 """
 
 from __future__ import annotations
@@ -30,10 +30,7 @@ MAX_RECORDED_PORTS: Final = 256
 
 
 def record_bpdu() -> Action:
-    """Return the action that records the ingress port of a BPDU.
-
-    The template variable `learned` is the cookie of the learned flow.
-    """
+    """Return the learn action that records the ingress port of a BPDU."""
     return learn(
         BPDUS,
         priority=0,

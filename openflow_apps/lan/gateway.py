@@ -1,17 +1,15 @@
 """The flows that connect a distributed gateway to a physical LAN.
 
-Inside Open vSwitch, a gateway has the same MAC address on all hosts. A physical switch must not see one MAC
-address from two hosts, so each host uses its own gateway MAC address on the LAN. Tables lan_from and lan_to
-translate between the two addresses.
+A gateway has the same MAC address on all hosts, but a physical switch must not see one address on two ports.
+Tables lan_from and lan_to therefore translate the shared MAC address to a unique address for each host.
 
-Every host accepts frames for its own MAC address, so traffic continues during a failover. Only the active
-gateway host announces the gateway's IP address and replies to broadcast requests for it.
+One host is active. Only that host announces the gateway's IP address and replies to broadcast requests for
+it. Standby hosts still accept frames for their unique addresses, so traffic continues during a failover.
 
-No host sends ARP requests or neighbour solicitations from the gateway's IP address. The requests would
-attract traffic from LAN devices, and from remote endpoints that should use their local gateway.
+No host sends ARP or ND requests from the gateway's IP address, because receivers would then redirect their
+traffic to that host.
 
-The heartbeats between the hosts are continuity check messages (CCMs) of IEEE 802.1ag. Open vSwitch sends and
-receives the CCMs on a patch port (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
+The hosts monitor each other with IEEE 802.1ag heartbeats (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
 """
 
 from __future__ import annotations
@@ -48,10 +46,11 @@ frames to the gateway's MAC addresses, and all other frames.
 """
 
 ANNOUNCED, REQUEST, REPLY, FROM_GATEWAY, PLAIN = 130, 120, 110, 100, 0
-"""The flow priorities in table lan_to.
+"""The flow priorities in table lan_to, which sends frames to a physical LAN.
 
-The first three are for the gateway's ARP and ND messages: announcements, requests and replies. `FROM_GATEWAY`
-is for the gateway's other frames, and `PLAIN` is for frames from other senders.
+- `ANNOUNCED`, `REQUEST` and `REPLY` are for the gateway's ARP and ND messages.
+- `FROM_GATEWAY` is for all remaining frames from the gateway.
+- `PLAIN` is for frames that do not come from the gateway.
 """
 
 _IN: Match = {f.IN_PORT: Var("port"), NETWORK: Var("network")}
@@ -78,8 +77,8 @@ _TO_LOCAL_GATEWAY = {
     )
     for after in (CT_FROM, QOS_FROM)
 }
-# A physical switch floods frames for the gateway's shared MAC address after that address has aged out.
-# Standby hosts drop frames for the shared MAC address, so that only the active host routes them.
+# A frame for the gateway reaches all hosts if the physical switch has aged out the gateway's MAC address.
+# Standby hosts drop frames for the gateway's shared MAC address, so that only the active host routes them.
 _DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN, f.ETH_DST: Var("gateway")})
 _DROP_REQUEST = {
     4: Template(
@@ -125,10 +124,10 @@ def _output_actions(tagged: bool, /) -> list[Action]:
 
 
 def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
-    """Return the flow templates that send a gateway's frame to the LAN from this host's MAC address.
+    """Return the flow templates that send a gateway's frame to the LAN, with and without a VLAN tag.
 
-    The template under the key True adds a VLAN tag. The flows modify a copy of the frame, because the
-    original may still be flooded to more ports.
+    The flows set the source to this host's MAC address. They modify a copy of the frame, because the original
+    may still be flooded to more ports.
     """
     return {
         tagged: Template(
@@ -159,8 +158,8 @@ _ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
 # ARP requests and neighbour solicitations on the LAN must not come from the gateway's IP address.
-# An ARP request becomes an ARP probe (RFC 5227 section 1.1), which all operating systems reply to.
-# A neighbour solicitation gets a link-local source address.
+# Send ARP requests from 0.0.0.0, which all operating systems reply to (ARP probe, RFC 5227 section 1.1).
+# Send neighbour solicitations from a link-local address instead of the gateway's address.
 _PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))

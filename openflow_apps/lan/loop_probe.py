@@ -14,17 +14,17 @@ LOOPBACK: Final = 0x9000
 """The Ethertype of the Configuration Testing Protocol, which NICs and switches use for loop tests."""
 
 _REPLY: Final = 1
-"""The function code "reply" of the Configuration Testing Protocol, whose fields are little-endian.
+"""The code of a reply message in the Ethernet Configuration Testing Protocol.
 
-No station replies to such a message or forwards it.
+Loop probes use this code so that no device responds to them. The code is sent in little-endian byte order.
 """
 
 
 def loop_probe(mac: int, to: int) -> bytes:
-    """Return a loop probe from `mac`, padded to the minimum Ethernet frame size without the checksum.
+    """Return a minimum-size Ethernet frame that tests a physical network for loops.
 
-    `to` must be an unused MAC address, so that switches flood the probe. Unlike a broadcast, the probe is not
-    dropped when a loop has exhausted the broadcast limit of storm control.
+    The destination must be an unused MAC address, so that switches flood the frame. A broadcast would be
+    unreliable, because storm control may drop broadcasts during a loop.
     """
     payload = pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back"
     frame = frames.ethernet_frame(mac.to_bytes(6), to.to_bytes(6), LOOPBACK, payload)

@@ -24,9 +24,9 @@ from vswitchctl.pipeline.registers import OUT_PORT
 from vswitchctl.pipeline.tables import CLASSIFY, OUTPUT
 
 PROBER, RESPONDER = 0x0E76 << 32, 0x0E77 << 32
-"""The prefixes of the locally administered MAC addresses that send and reply to VLAN probes.
+"""The source MAC address prefixes of VLAN probes and of their replies.
 
-The remaining 32 bits of each address identify the uplink.
+Both prefixes are locally administered. The remaining 32 bits of an address identify the uplink.
 """
 
 _PREFIX, _BOTH_PREFIXES = 0xFFFF << 32, 0xFFFE << 32
@@ -85,5 +85,5 @@ def local_probe(token: bytes) -> PacketOut:
 
 
 def token_of(frame: bytes) -> bytes:
-    """Extract the token that matches a probe reply to its request. A forged frame can yield any bytes."""
+    """Return the token that identifies a VLAN probe. The token is untrusted, because frames can be forged."""
     return frame.partition(_PAYLOAD)[2][:TOKEN_SIZE]

@@ -1,19 +1,16 @@
 """The NAT app, which uses conntrack to translate addresses between routers and an outside network.
 
-Packets to the outside network pass tables nat_out and nat_out_done. Packets from that network pass nat_in and
-nat_in_done. Each router has its own conntrack zone, because tenants with overlapping addresses can open
-identical connections. Conntrack keeps the first translation of a connection even if the flows change, and
-also applies it to related ICMP errors.
+Outbound packets pass tables nat_out and nat_out_done. Inbound packets pass nat_in and nat_in_done. Traffic
+between two NAT addresses is translated twice.
 
-`ftp_helpers.py` adds FTP and TFTP, and `fragments.py` adds fragments for port forwards.
+Each router has its own conntrack zone, because tenants may use overlapping addresses. A connection keeps its
+first translation even if the NAT rules change.
 
-A packet for an outside next hop has a destination MAC address that identifies both the router and the next
-hop. Intermediate bridges therefore need no NAT flows. Traffic between two NAT addresses is translated twice,
-as if it passed two routers.
+An outbound packet may cross several bridges before it is translated. Those bridges need no NAT flows, because
+the destination MAC address identifies the packet's router and next hop.
 
-If several hosts share the physical LAN of the outside network, only the active gateway host applies source
-NAT pools and port forwards. The standby hosts send untranslated packets to MAC addresses that only the active
-host has on the LAN. A floating IP is translated on the host of its interface.
+If several hosts share the outside LAN, the active gateway host performs source NAT and port forwarding for
+all of them. A floating IP is translated on the host where its VM runs.
 """
 
 from __future__ import annotations
@@ -91,8 +88,8 @@ WITHOUT_SYN = (0, 2)
 OUTER, SHARED_WITH_GATEWAY = 132, 395
 """The flow priorities in table route for packets to a NAT router's outside address.
 
-`OUTER` is the normal priority, below the flows that drop invalid packets. `SHARED_WITH_GATEWAY` is used if
-NAT and the gateway have the same IP address. It overrides the flow that drops packets to the gateway.
+`OUTER` is the normal priority. `SHARED_WITH_GATEWAY` applies if NAT uses the gateway's own IP address. This
+priority is higher, because the router would otherwise drop packets for that address.
 """
 
 NO_TRANSLATION = (0, 0xC0)
@@ -115,16 +112,16 @@ def _lookup_template(sender: Match, /) -> Template:
 _LOOKUP = _lookup_template({f.ETH_SRC: Var("gateway")})
 _LOOKUP_FROM_LAN = _lookup_template({})
 # Drop packets from the outside network before they can enter source NAT.
-# Conntrack would mistake an outside sender for an inside endpoint, and deliver the replies inside.
+# If an outside packet entered source NAT, its replies would wrongly be delivered to the inside network.
 _FROM_OUTSIDE = Template(
     L2_LOOKUP, NOT_ROUTED, {f.IN_PORT: Var("port"), NETWORK: Var("network"), f.ETH_DST: Var("mac")}
 )
 _OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
 # Count the new connections for which source NAT has no free port.
-# The ct_state match (+new-snat-dnat) includes +new to exclude invalid packets, which are untranslated too.
+# Match only new connections, so that invalid packets are not counted as NAT port exhaustion.
 # Only the userspace datapath can count port exhaustion (conn_not_found in Open vSwitch's lib/conntrack.c).
-# The kernel drops a packet at once if no port is free (ovs_ct_commit in net/openvswitch/conntrack.c).
+# Linux drops a packet at once if NAT has no free source port (ovs_ct_commit in net/openvswitch/conntrack.c).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, because a packet from another host must leave through the uplink on which it arrived.
@@ -145,10 +142,10 @@ _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 
 
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
-    """Yield the flows in table l2_lookup that divert packets for an outside next hop to source NAT.
+    """Yield the flows that send a router's outbound packets to source NAT.
 
-    A packet must normally come from the gateway's MAC address. If several hosts share the outside LAN, any
-    source is accepted, because each host sends routed packets from its own MAC address.
+    The flows normally require the gateway's MAC address as the source. They skip this check if several hosts
+    share the outside LAN, because each host then uses its own MAC address.
     """
     mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
@@ -184,7 +181,7 @@ def _address_templates(
 def _fill_templates(
     templates: Iterable[Template], mark: int, router: SwitchNat, **values: int
 ) -> Iterator[Flow]:
-    """Yield one flow for each template, filled with the router's ID, its conntrack zone and `values`."""
+    """Yield a router's NAT flows by filling in the variables of the given flow templates."""
     values |= {"router": router.router, "zone": router.zone}
     for template in templates:
         yield template(mark, **{name: values[name] for name in template.vars})
@@ -222,7 +219,7 @@ def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     else:
         yield from _source_nat(router, router.pool)
         yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=number)
-    # Use a cookie without a NAT rule number from here on, so that no packet is counted twice for a rule.
+    # Each packet must count only once for its NAT rule, so the flows below use a cookie that names no rule.
     mark = cookie(router.owner)
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
@@ -256,7 +253,8 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
-    # Drop spoofed inside sources. Hairpin packets pass, because their source is already translated.
+    # Drop packets that arrive from outside with an inside source address.
+    # Hairpin NAT passes the spoofing check, because the source address is already translated.
     for address, length in router.inside:
         match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))

@@ -12,10 +12,10 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import Table
 
 CLIENT_BITS = 4
-"""The minimum number of source port bits used to balance clients across a port forward's servers.
+"""The minimum number of bits of a client's source port that are used for load balancing.
 
-The lowest bit is not used, because Linux prefers even ports for outbound connections (__inet_hash_connect in
-net/ipv4/inet_hashtables.c).
+If a port forward has several servers, these bits select the server. The lowest bit is skipped, because Linux
+prefers even source ports (__inet_hash_connect in net/ipv4/inet_hashtables.c).
 """
 
 IPV4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
@@ -27,10 +27,10 @@ PORT_FIELDS = {
 
 
 def translate(translation: Action, after: Table, *, commit: bool = True) -> list[Action]:
-    """Return the actions that apply NAT to a packet and continue in the table `after`.
+    """Return the actions that apply NAT to a packet in its router's conntrack zone.
 
-    The template variable `zone` is the router's conntrack zone. The actions first clear the conntrack state
-    left by the ACL check, because an invalid packet would otherwise stay invalid.
+    The actions first clear the conntrack state, so that an "invalid" flag from the earlier ACL check does not
+    affect NAT. `after` is the next OpenFlow table.
     """
     return [ct_clear(), load(ZONE, Var("zone")), ct(ZONE, table=after, commit=commit, translate=translation)]
 

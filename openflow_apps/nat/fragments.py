@@ -1,14 +1,15 @@
-"""Select the port forward for a fragmented UDP datagram.
+"""Make port forwarding work for fragmented UDP datagrams.
 
-A flow cannot match the ports of a fragment, but conntrack reports the ports after reassembly. The kernel
-datapath then continues with the whole datagram. The userspace datapath continues with the fragments, and only
-the first fragment has the ports. The next `ct` action reassembles the fragments again, and applies the
-translation of the fragment that arrives last (lib/ipf.c and miniflow_extract in lib/flow.c of Open vSwitch).
+A flow cannot match the UDP port of a fragment, so conntrack first reassembles the datagram. That is enough
+for the kernel datapath.
 
-The first fragment must therefore arrive last, so each datagram passes table nat_fragments twice. The first
-pass hands the later fragments to conntrack, and the second pass adds the first fragment. The packet mark
-identifies the pass. A register would give each pass its own recirculation ID, and fragments with different
-recirculation IDs are never reassembled.
+The userspace datapath splits the datagram again, and only the first fragment can match a port forward.
+However, the last fragment to reach conntrack decides the translation (lib/ipf.c and miniflow_extract in
+lib/flow.c of Open vSwitch).
+
+Table nat_fragments therefore reorders the fragments in two passes, so that the first fragment arrives last.
+The pass number is stored in pkt_mark. A register would prevent reassembly, because it would give each pass a
+different recirculation ID.
 """
 
 from __future__ import annotations
@@ -65,8 +66,8 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
-    # For a reply or a related packet, conntrack reports the ports of the original connection.
-    # Match the ct_state +trk-inv-rpl-rel, so that replies and related packets never hit a port forward.
+    # For a reply or a related packet, conntrack reports the UDP ports of the original connection.
+    # Exclude replies and related packets, so that they never match a port forward by mistake.
     original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)

@@ -1,11 +1,10 @@
 """Make FTP and TFTP work through NAT with conntrack helpers (ALGs).
 
-A helper reads a control connection, and expects a data connection between the same two endpoints.
+A helper reads a control connection, and lets the negotiated data connection pass.
 
-A helper must be attached only to new connections. Linux does not enforce this rule (__ovs_ct_lookup in
-net/openvswitch/conntrack.c). For example, it would attach the FTP helper to the existing connection of an
-outside client with source port 21. The flows therefore first look up each packet to a control port in
-conntrack. They attach the helper only if the packet has no translation yet.
+The flows check that a connection is new before they attach a helper. Linux omits this check (__ovs_ct_lookup
+in net/openvswitch/conntrack.c). Without the check, a reply to a client with source port 21 would be mistaken
+for FTP.
 """
 
 from __future__ import annotations
@@ -24,26 +23,30 @@ from vswitchctl.pipeline.registers import NAT_IN_REPEATED, NAT_OUT_REPEATED, ZON
 from vswitchctl.pipeline.tables import NAT_IN, NAT_IN_DONE, NAT_OUT, NAT_OUT_DONE, Table
 
 RELATED, OPENING_OFFSET = 190, 80
-"""The priorities of the FTP and TFTP flows in tables nat_in_done and nat_out_done.
+"""The priorities of the flows that make FTP and TFTP work through NAT.
 
-`RELATED` is for data connections and ICMP errors. A new control connection uses its NAT rule's priority plus
-`OPENING_OFFSET`. Both override the flows that drop untranslated packets.
+- `RELATED` is for data connections and ICMP errors.
+- `OPENING_OFFSET` is added to a NAT rule's priority for new control connections.
+
+These flows override the flows that drop untranslated packets.
 """
 
 NEW_UNTRANSLATED, RELATED_UNTRANSLATED = (0x01, 0xD1), (0x04, 0xD4)
-"""The ct_state matches for new and for related packets that are valid but not translated.
+"""The ct_state values and masks for valid packets that NAT has not translated yet.
 
-In the notation of ovs-fields(7), the matches are +new-inv-snat-dnat and +rel-inv-snat-dnat.
+The first pair matches new connections, and the second pair matches related packets. See ovs-fields(7).
 """
 
 _HAS_HELPER = Bits(f.CT_MARK, HELPER_MARK_BIT, 1, "ct_mark")
 
 
 class Direction(NamedTuple):
-    """The two OpenFlow tables that a packet passes before and after inbound or outbound NAT.
+    """The OpenFlow tables for either inbound or outbound NAT.
 
-    `repeated` is a register bit that records a second pass through conntrack. It prevents an endless loop if
-    the connection cannot be committed.
+    - `table` sends a packet to conntrack for translation.
+    - `done` receives the packet from conntrack.
+    - `repeated` is a register bit that limits a packet to one retry, so that a failed commit cannot cause a
+      loop.
     """
 
     table: Table
@@ -78,10 +81,10 @@ def helper_templates(
 
 
 def related_flows(mark: int) -> Iterator[Flow]:
-    """Yield the flows that apply NAT to related packets, such as the first of an FTP data connection.
+    """Yield the flows that apply NAT to related traffic, such as a new FTP data connection.
 
-    Conntrack translates these packets only when they are committed. On the kernel datapath, the same applies
-    to ICMP errors from the client's side (ovs_ct_nat in net/openvswitch/conntrack.c of Linux).
+    The flows commit these packets, because conntrack does not translate them otherwise. The kernel datapath
+    also needs a commit to translate a client's ICMP errors (ovs_ct_nat in net/openvswitch/conntrack.c).
     """
     for _, done, repeated in (OUTBOUND, INBOUND):
         commit = ct(ZONE, table=done, commit=True, translate=translate_as_before())

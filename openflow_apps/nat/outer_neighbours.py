@@ -56,10 +56,10 @@ They are below the flows for the routers' own addresses, and above the flows for
 """
 
 LEARNING, RELAYED = 130, 91
-"""The priorities of the flows that learn from ARP and relay ARP replies in table gateway.
+"""The priorities of two ARP flows in table gateway.
 
-`LEARNING` is the highest priority of the table. `RELAYED` is directly above the flow that drops frames to a
-gateway.
+- `LEARNING` is for learning a neighbour's MAC address. It is the highest priority in the table.
+- `RELAYED` is for passing ARP replies on to the NAT bridge instead of dropping them.
 """
 
 KNOWN = 100
@@ -117,9 +117,10 @@ def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
 
 
 def _relay_flow(network: RoutedNetwork) -> Flow:
-    """Return the flow that broadcasts ARP replies that are addressed to the gateway.
+    """Return the flow that relays ARP replies to the bridge that performs NAT.
 
-    The broadcast reaches the bridge that performs NAT, which sent the request.
+    The replies are addressed to the gateway, which exists on every bridge. The flow broadcasts them, because
+    they would otherwise stop at the first bridge.
     """
     match: Match = {
         NETWORK: network.tag,
@@ -139,7 +140,7 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
     (network,) = outer.networks
     mark, hops = cookie(network.owner), [hop for nat in nats for hop in nat.hops]
     # The cookie of the learned ARP entries changes whenever the uplink ports change.
-    # A new cookie makes the switch delete the outdated entries (delete_learned in ovs-actions(7)).
+    # Changing the cookie makes the switch flush its learned ARP entries (delete_learned in ovs-actions(7)).
     entity = f"{network.owner.entity}/neighbours/{sorted({hop.ofport for hop in hops})}"
     learned = cookie(Owner(network.owner.topology, entity), LEARNED_RULE)
     for subnet, _ in _subnets(network):
@@ -172,7 +173,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
-        # Packets addressed to the next hop itself use the next hop's configured or learned MAC address.
+        # Skip the neighbour lookup if the packet's final destination is the next hop itself.
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):
@@ -181,7 +182,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
         for subnet, gateway in _subnets(network):
             actions = [
                 *to_hop,
-                # Count packet-ins against the rate limit of the router's tenant, wherever routing happened.
+                # Charge packet-ins to the rate limit of the tenant that owns the router.
                 load(ROUTED_FROM, router.networks[0].tag),
                 load(_GATEWAY_ADDRESS, gateway),
                 move(f.IPV4_DST, _NEIGHBOUR_ADDRESS),

@@ -1,10 +1,8 @@
 """The port security app, which blocks spoofed addresses, rogue DHCP servers and rogue routers.
 
 Table port_security checks MAC addresses, ARP and neighbour discovery. Table source_address checks IP source
-addresses. With two tables, the number of flows grows with the sum of MAC and IP addresses. Ports without port
+addresses. Using two tables keeps the number of flows linear in the number of addresses. Ports without port
 security skip these checks.
-
-All checked ports share the flows that drop frames, and the flows for endpoints that have no address yet.
 """
 
 from __future__ import annotations
@@ -64,20 +62,18 @@ DHCPV6_CLIENT, DHCPV6_SERVER = 546, 547
 
 EXEMPT, GUARDED, CHECKED, RESERVED, SELF_ASSIGNED, REFUSED, BPDU = 130, 120, 110, 108, 107, 105, 104
 KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
-"""The flow priorities of port security.
+"""The flow priorities of port security, from highest to lowest.
 
-From highest to lowest, the flows of table port_security match:
-- DHCP server and router messages from declared servers and routers,
-- the same messages from other endpoints,
-- valid ARP and ND messages,
-- advertisements of reserved link-local addresses,
-- advertisements of self-assigned link-local addresses,
-- all other ARP and ND messages,
-- BPDUs,
-- other frames from an allowed MAC address.
-
-Table source_address uses the last four priorities for allowed addresses, endpoints without an address,
-spoofed addresses and non-IP frames.
+- `EXEMPT` allows authorised DHCP servers and routers.
+- `GUARDED` blocks rogue DHCP servers and routers.
+- `CHECKED` allows valid ARP and ND messages.
+- `RESERVED` drops neighbour advertisements for reserved link-local addresses.
+- `SELF_ASSIGNED` allows neighbour advertisements for self-assigned link-local addresses.
+- `REFUSED` drops all remaining ARP and ND messages.
+- `BPDU` drops spanning tree frames.
+- `KNOWN` allows an endpoint's own source addresses.
+- `NO_ADDRESS` lets an endpoint without an IP address obtain an address.
+- `SPOOFED` drops all remaining IP packets.
 """
 
 FROM_RESERVED, FROM_SELF_ASSIGNED = 70, 60
@@ -91,8 +87,8 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
-# A rogue DHCP reply can deceive a client with only one standard UDP port, so match each port separately.
-# Each match has a priority offset, so that only one flow applies to a packet that has both DHCP ports.
+# Match the UDP source and destination ports separately, because a rogue DHCP server may vary either port.
+# A normal DHCP reply matches two of these flows, so an offset gives the flows different priorities.
 _DHCP: tuple[tuple[Match, int], ...] = (
     ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
     ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
@@ -112,7 +108,7 @@ _REFUSED = [
     for match in ({**_ICMPV6, ICMPV6_TYPE: ICMPV6_NS}, {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA})
 ]
 # Record the source MAC address and the ingress port of dropped frames.
-# `duplicate_macs.py` reads the recorded addresses to detect duplicate MAC addresses.
+# `duplicate_macs.py` searches the source addresses of dropped frames for duplicate MAC addresses.
 _DROP_AND_RECORD = [
     Template(PORT_SECURITY, priority, match, [record_refused_mac()])
     for priority, match in ((REFUSED, _ARP), (DEFAULT, {}))
@@ -195,23 +191,23 @@ def _allow_nd(message: Match, option: Field, after: Table, priority: int = CHECK
 
 
 def _allow_source(field: Field, address: Address, length: int, priority: int = KNOWN) -> Template:
-    """Return the template that allows IP packets whose source address is in the given prefix."""
+    """Return the flow template that allows IP packets from the given prefix."""
     ethertype = ETH_TYPE_IPV4 if field is IPV4_SRC else ETH_TYPE_IPV6
     match: Match = {**_SENDER, ETH_TYPE: ethertype, **_match_prefix(field, address, length)}
     return Template(SOURCE_ADDRESS, priority, match, goto=NEXT)
 
 
 def _allow_ipv4(address: Address, length: int) -> list[Template]:
-    """Return the templates that allow ARP and IPv4 packets from a prefix."""
+    """Return the flow templates that allow ARP and IPv4 packets from a prefix."""
     return [_allow_arp(address, length), _allow_source(IPV4_SRC, address, length)]
 
 
 def _allow_ipv6(
     address: Address, length: int, priority: int = CHECKED, source: int = KNOWN
 ) -> list[Template]:
-    """Return the templates that allow neighbour advertisements for an IPv6 prefix and packets from it.
+    """Return the flow templates that let an endpoint use the addresses of an IPv6 prefix.
 
-    `priority` is the priority for the advertisements, and `source` is the priority for the packets.
+    The last two arguments are the flow priorities for neighbour advertisements and for ordinary packets.
     """
     advertised: Match = {**_NA, **_match_prefix(ND_TARGET, address, length)}
     return [
@@ -221,9 +217,9 @@ def _allow_ipv6(
 
 
 MAX_CACHED_TEMPLATES = 1024
-"""The maximum number of cached sets of port security flow templates.
+"""The size of the cache for port security flow templates.
 
-Most endpoints have one IPv4 and one IPv6 address, and therefore share the same set.
+Most endpoints have one IPv4 and one IPv6 address, and therefore share one cache entry.
 """
 
 
@@ -237,14 +233,14 @@ def _source_templates(
     ipv4: tuple[int, ...],
     ipv6: tuple[int, ...],
 ) -> TemplateSet:
-    """Return the flow templates that let a port send from one MAC address and its IP prefixes.
+    """Return the flow templates that let an endpoint send from its own MAC and IP addresses.
 
-    - `by_address` enables the check of IP source addresses.
-    - `probes` allows ARP probes.
-    - `chooses` allows a self-assigned link-local address.
-    - `ipv4` and `ipv6` contain the prefix lengths.
+    - If `by_address` is false, any source IP address is allowed.
+    - If `probes` is true, ARP probes are allowed.
+    - If `chooses` is true, the endpoint may choose its own link-local address.
+    - `ipv4` and `ipv6` contain the length of each allowed prefix.
 
-    Fill the templates with the port, the MAC address and the address of each prefix, in this order.
+    The templates expect the switch port, the MAC address and then the IP addresses.
     """
     next_table = SOURCE_ADDRESS if by_address else ARP_ND
     exempt = (*(_DHCP if dhcp_server else ()), *(_ROUTER if router else ()))

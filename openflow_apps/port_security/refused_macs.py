@@ -12,14 +12,11 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import REFUSED_MACS
 
 REFUSED_MAC_TIMEOUT, MAX_REFUSED_MACS = 300, 256
-"""The lifetime in seconds and the maximum number of a bridge's records of blocked MAC addresses."""
+"""How many seconds a bridge remembers a blocked MAC address, and how many addresses it can remember."""
 
 
 def record_refused_mac() -> Action:
-    """Return the action that records the source MAC address and the ingress port of a dropped frame.
-
-    The template variable `learned` is the cookie of the learned flow.
-    """
+    """Return the learn action that records the source MAC address and ingress port of a dropped frame."""
     return learn(
         REFUSED_MACS,
         priority=0,

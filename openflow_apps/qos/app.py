@@ -1,12 +1,10 @@
 """The QoS app, which limits bit rates and packet rates, sets DSCP values and selects queues.
 
-The ingress bridge selects the queue for an interface with a guaranteed rate. The queues themselves are
-configured in the Open vSwitch database (`vswitchctl/features/qos/compile_queues.py`).
+Each limit is an OpenFlow meter that drops excess packets. A flow can have only one meter, so limiting both
+bits and packets needs two tables in each direction. A port without limits needs no flows.
 
-Tables qos_from and qos_from_packets limit outbound traffic, and tables qos_to and qos_to_packets limit
-inbound traffic. `storm_control.py` fills the storm control tables between them. Each limit is an OpenFlow
-meter that drops excess packets. A flow can have only one meter, so a second limit in the same direction needs
-a second table. A bridge needs two default flows, and a port without limits needs no flows.
+Guaranteed rates use queues. The ingress bridge selects a packet's queue, and
+`vswitchctl/features/qos/compile_queues.py` configures the queues.
 """
 
 from __future__ import annotations
@@ -52,20 +50,20 @@ FLOOD_TO_SENDER, MARKED, LIMITED, DEFAULT = 110, 110, 100, 0
 """
 
 RATE_FROM, PACKETS_FROM, RATE_TO, PACKETS_TO = range(4)
-"""The indexes of a port's four rate limit meters. Storm control uses the indexes from 4 upwards.
+"""The indexes of a port's meters for outbound bits, outbound packets, inbound bits and inbound packets.
 
-An index is encoded in the OpenFlow meter ID, so it must not change.
+Do not change the indexes, because they are part of the OpenFlow meter IDs. Storm control uses 4 and above.
 """
 
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
-# Drop a flooded frame's copy for its own sender early, so that it does not count against the rate limit.
+# Do not flood a frame back to its sender, because it would count against the sender's inbound rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
 @cache
 def _limit_template(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
-    """Return the template that applies an optional meter and queue to all packets of a port."""
+    """Return the flow template that applies a switch port's rate limit and queue, if it has them."""
     match: Match = {(IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT): Var("port")}
     return Template(
         table, LIMITED, match, _queue_actions(queued), goto, meter=Var("meter") if metered else None
@@ -143,9 +141,9 @@ class _PortFlowBuilder:
 def _used_slots(
     rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
 ) -> tuple[int | None, int | None]:
-    """Return the indexes of the meters that a port needs for its bit rate and packet rate limits.
+    """Return the indexes of the first and the second meter that a port's traffic passes.
 
-    A limit that is not set needs no meter. The result is padded with None to two values.
+    A port with one rate limit gets (index, None). A port without limits gets (None, None).
     """
     slots = [slot for limit, slot in ((rate, rate_slot), (packets, packets_slot)) if limit is not None]
     return (slots[0] if slots else None), (slots[1] if len(slots) > 1 else None)

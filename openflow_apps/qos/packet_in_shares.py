@@ -1,8 +1,7 @@
 """Limit the rate of packet-ins separately for each tenant of a bridge.
 
-A flow that copies a packet to the daemon resubmits to table punt (`pipeline.punt.tenant_punt`). That table
-belongs to the QoS app, and applies the tenant's meter. The meter is an argument of the controller action, so
-it drops only the copy. The original packet is still forwarded.
+A packet-in is a copy of a packet that the switch sends to the daemon. Table punt applies the tenant's meter
+to each copy. The meter never drops the original packet.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ def share_flows(switch: Switch) -> Iterator[Flow]:
         return
     mark = cookie(switch.owner)
     yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
-    # Packet-ins from a NAT router's outside network count against the receiving tenant's rate limit.
+    # If a packet arrives through NAT from outside, its packet-in is charged to the destination tenant.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)
@@ -71,7 +70,7 @@ def _sends_packet_ins(switch: Switch) -> bool:
 
 
 def _meter_ids(networks: tuple[SwitchNetwork, ...]) -> dict[str, int]:
-    """Return the ID of each tenant's packet-in meter, derived from the tenant's lowest network ID."""
+    """Return the ID of each tenant's packet-in meter, by tenant name."""
     meter_ids: dict[str, int] = {}
     for network in sorted(networks, key=lambda network: network.tag):
         meter_ids.setdefault(network.tenant, meter_id(network.tag, PACKET_IN_SLOT))

@@ -23,7 +23,7 @@ from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
 LIMITED, DEFAULT = 100, 0
 """The flow priorities for rate-limited packets and for all other packets.
 
-Broadcast has its own limit but also matches the multicast flow, so it uses the priority `LIMITED` + 1.
+The broadcast flow uses `LIMITED` + 1, so that broadcasts do not count against the multicast limit.
 """
 
 BROADCAST = 0xFFFFFFFFFFFF

@@ -1,8 +1,7 @@
-"""The routing app, which routes packets on their ingress bridge by longest prefix match.
+"""The routing app, which implements distributed routers with longest prefix matching.
 
-The app owns tables gateway, gateway_nd, route, mtu and neighbour, and the tables for virtual IPs. A gateway
-has the same MAC address on every bridge, and replies to ARP, neighbour discovery and ping. A routed packet
-continues as a frame from the gateway of the next network, and is not routed again.
+Each packet is routed once, on its ingress bridge. A gateway has the same MAC address on every bridge, and
+replies to ARP, neighbour discovery and ping.
 
 The switch drops a packet if its TTL expires, if it has no route, or if it exceeds the next network's MTU. If
 the daemon is running, the daemon sends an ICMP error to the sender.
@@ -138,7 +137,7 @@ _SOLICITED = Template(
     goto=GATEWAY_ND,
 )
 # Drop neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
-# The switch builds an advertisement by rewriting the solicitation, and cannot add a missing option.
+# The switch can rewrite the link-layer address option for an ND reply, but cannot add that option.
 _NO_SOURCE = Template(GATEWAY, KNOWN_ADDRESS + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,
@@ -210,7 +209,7 @@ _NEIGHBOUR = {
 
 
 def _invalid_packet_templates() -> Iterator[Template]:
-    """Yield the templates that drop packets with a martian address or a TTL of 0."""
+    """Yield the flow templates that drop packets with a martian address or a TTL of 0."""
     for text in MARTIANS:
         net = ip_network(text)
         prefix = int(net.network_address), int(net.netmask)
@@ -225,7 +224,7 @@ _DROP_INVALID = tuple(_invalid_packet_templates())
 
 
 def _icmp_error_template(version: int, table: Table, priority: int, match: Match, opcode: Opcode) -> Template:
-    """Return a template that drops a packet and asks the daemon to send an ICMP error from the gateway."""
+    """Return a flow template that drops a packet and makes the daemon reply with an ICMP error."""
     words = GATEWAY_WORDS[: _BITS[version] // 32]
     loads = [load(word, Var(word.name)) for word in words]
     full_match: Match = {NETWORK: Var("network"), f.ETH_TYPE: _IP[version], **match}
@@ -281,7 +280,7 @@ def too_large(packet: PacketIn) -> Iterator[PacketOut]:
 def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int]) -> Iterator[Flow]:
     """Yield the flows that act as the default gateway of one network.
 
-    `measured` contains the IP versions for which the router checks packets against an MTU.
+    `measured` lists the IP versions (4, 6) that need an MTU check.
     """
     mark = cookie(network.owner)
     for version, address in network.gateways:
@@ -292,7 +291,7 @@ def _gateway_flows(network: RoutedNetwork, router: int, measured: Collection[int
             yield _NO_SOURCE(mark, network=network.tag, address=address)
         yield ANSWER_PING[version](mark, router=router, address=address)
         yield _OWN[version](mark, router=router, address=address)
-    # ICMP errors come from the first gateway address of each IP version.
+    # If a gateway has several IPv4 or IPv6 addresses, it sends ICMP errors from the first address.
     for version, address in dict(reversed(network.gateways)).items():
         words = address_words(GATEWAY_WORDS, version, address)
         yield SEND_TO_ROUTER[version](mark, network=network.tag, mac=network.mac, router=router)

@@ -1,12 +1,9 @@
 """Learn the current MAC addresses of virtual IPs, which move between interfaces with VRRP or keepalived.
 
-This module fills tables floating, floating_learned and floating_known, and adds flows to tables gateway and
-neighbour. An interface announces a virtual IP with a gratuitous ARP or an unsolicited neighbour
-advertisement. The announcement reaches every bridge that routes into the network. The ingress bridge also
-broadcasts replies to a gateway, because any of these bridges may have sent the request.
+Every bridge that routes into the network learns from gratuitous ARP and from neighbour advertisements. ARP
+and ND replies to the gateway are broadcast, because any of these bridges may have sent the request.
 
-The switch learns only the pairs of MAC and IP address that the topology allows. Port security prevents an
-interface from announcing the pairs of another interface.
+A bridge learns only the address bindings that the topology allows. Port security blocks forged announcements.
 """
 
 from __future__ import annotations
@@ -38,7 +35,8 @@ from vswitchctl.pipeline.tables import (
 DECLARED, RANGE = 100, 90
 """The flow priorities in table floating, which looks up the MAC address of a virtual IP.
 
-An address that is configured on an interface overrides a range of allowed addresses.
+`DECLARED` is for a virtual IP that the topology assigns to an interface. `RANGE` is for a prefix from which
+interfaces may claim virtual IPs.
 """
 
 UNDECLARED = 90
@@ -65,9 +63,8 @@ _BROADCAST = 0xFFFFFFFFFFFF
 class _AddressFields(NamedTuple):
     """The packet fields from which the switch learns the MAC address of a virtual IP.
 
-    - `said` is the match for an ARP packet or a neighbour advertisement.
-    - `address` is the field with the announced IP address.
-    - `mac` is the field with the announced MAC address.
+    The attribute `said` matches an announcement: an ARP packet or a neighbour advertisement. The attributes
+    `address` and `mac` locate the announced IP and MAC addresses in the packet.
     """
 
     ethertype: int
@@ -95,9 +92,9 @@ _VERSIONS = {
 
 
 def _split_into_words(field: Field) -> Iterator[tuple[Bits, Bits]]:
-    """Split an IP address field into 32-bit words, and pair each word with a register to store it.
+    """Split an IP address field into 32-bit words, so that the address fits into OpenFlow registers.
 
-    The most significant word comes first.
+    Yield (word, register) pairs, starting with the most significant word.
     """
     count = field.bits // 32
     for number, word in enumerate(NEXT_HOP_WORDS[:count]):
@@ -152,15 +149,16 @@ def floating_flows(router: SwitchRouter) -> Iterator[Flow]:
 
 
 def load_virtual_ip(version: int, address: int) -> list[Action]:
-    """Return the actions that store a virtual IP in registers, so that its MAC address can be looked up."""
+    """Return the actions that select a virtual IP as a packet's next hop."""
     words = address_words(NEXT_HOP_WORDS, version, address)
     return [load(word, words[word.name]) for word in NEXT_HOP_WORDS if word.name in words]
 
 
 def _lookup_flow(floating_range: FloatingRange) -> Flow:
-    """Return the flow that looks up the MAC address for a range of virtual IPs.
+    """Return the flow that finds the destination MAC address for packets to a range of virtual IPs.
 
-    If an interface declares the address, packets go to that interface until the switch learns a MAC address.
+    Until the switch has learned a MAC address, the flow uses the MAC address from the topology, if there is
+    one.
     """
     match: dict[Field | Bits, MatchValue] = {
         NETWORK: floating_range.tag,

@@ -1,11 +1,10 @@
-"""Resolve the MAC address of a next hop behind an uplink, if the topology does not declare that address.
+"""Resolve the MAC addresses of next hops on a physical network with ARP or neighbour discovery.
 
-The daemon sends an ARP request or a neighbour solicitation, and the switch learns from the reply. Only the
-uplink's bridge uses tables next_hop, next_hop_learned and next_hop_known. Packets reach that bridge with a
-placeholder MAC address, so no other bridge has to learn anything.
+The daemon sends the request, and the bridge with the uplink learns from the reply. All other bridges use a
+placeholder MAC address for the next hop, so they do not have to learn anything.
 
-The switch stores a learned address in two flows. After the short-lived flow expires, the daemon resolves the
-address again. The long-lived flow forwards packets in the meantime, even if the daemon is not running.
+When a learned address becomes stale, the daemon resolves it again. The switch keeps using the stale address
+in the meantime, even if the daemon is not running.
 """
 
 from __future__ import annotations
@@ -45,9 +44,9 @@ ARP caches.
 """
 
 UNKNOWN, STALE, REACHABLE = 0, 1, 2
-"""The states of a learned MAC address in the register next_hop_mac: unknown, stale and fresh.
+"""The states of a next hop's entry in the neighbour cache.
 
-The values also serve as the priorities of the learned flows.
+Each value is also a flow priority, so a reachable entry overrides a stale entry.
 """
 
 KNOWN = 100
@@ -81,13 +80,13 @@ _KNOWN = [
 
 
 def learn_mac(table: Table, *key: Spec, mac: f.Field, limit: int = 0) -> list[Action]:
-    """Return the learn actions that add the MAC address in the field `mac` to a neighbour cache table.
+    """Return the learn actions that add a neighbour's MAC address to the switch's neighbour cache.
 
-    A cache entry consists of two flows. The flow for the reachable state expires after a fixed time. The flow
-    for the stale state remains while it is in use.
+    The switch learns two flows. The "reachable" flow expires after a fixed time, and the "stale" flow expires
+    only when idle.
 
-    `key` adds matches or register loads to both flows. `limit` is the maximum number of learned flows, or 0
-    for no limit.
+    - `key` identifies the neighbour, for example by its IP address.
+    - `limit` is the maximum number of learned flows, or 0 for no limit.
     """
     return [
         learn(
@@ -127,8 +126,8 @@ _ADVERTISEMENT: Match = {
 def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
     """Return two flow templates that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    The first template handles frames addressed to the gateway, and drops them after learning. The second
-    template handles the remaining frames, and forwards them after learning.
+    After learning, the switch drops a message that is addressed to the gateway (first template). It forwards
+    a message with any other destination (second template).
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
@@ -145,9 +144,9 @@ _NO_TARGET = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 
 
 
 def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
-    """Yield the flows of table gateway that learn the next hop's MAC address.
+    """Yield the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    `asked` is the template that replies to the next hop's ARP requests.
+    The argument `asked` is the flow template for ARP requests from the next hop.
     """
     mark, variables = cookie(hop.owner), _template_variables(hop)
     address, gateway_mac = hop.gateway
@@ -161,7 +160,10 @@ def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
 
 
 def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
-    """Return the flow that learns a next hop's MAC address from its ARP requests for a NAT address."""
+    """Return the flow that replies when a next hop sends an ARP request for an outside NAT address.
+
+    The flow also learns the next hop's MAC address.
+    """
     return asked(mark, **_template_variables(hop), gateway_mac=hop.gateway[1], gateway=address)
 
 
@@ -187,16 +189,16 @@ def _template_variables(hop: NextHop) -> dict[str, int]:
 
 
 def learn_and_reply_template(answer: Sequence[Action]) -> Template:
-    """Return the template that learns a next hop's MAC address from its ARP request for the gateway.
+    """Return the flow template that replies to a next hop's ARP request and learns its MAC address.
 
-    `answer` contains the actions that reply to the request.
+    `answer` contains the actions that build the reply.
     """
     match: Match = {**_ARP, f.ARP_OP: f.ARP_REQUEST, f.ARP_TPA: Var("gateway")}
     return Template(GATEWAY, LEARN_FROM_REQUEST, match, [*_learn_next_hop(f.ARP_SHA), *answer], goto=OUTPUT)
 
 
 def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[str, int]:
-    """Split an IP address into 32-bit words, and return the words by register name."""
+    """Split an IP address across 32-bit OpenFlow registers, and return the value of each register."""
     words = bits[: _WORDS[version]]
     return {
         word.name: address >> 32 * (len(words) - 1 - index) & 0xFFFFFFFF for index, word in enumerate(words)
@@ -226,9 +228,9 @@ def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
 
 @dataclass(frozen=True)
 class NextHops:
-    """The app that resolves next hops without a declared MAC address.
+    """The app that finds the MAC addresses of next hops with ARP or neighbour discovery.
 
-    The app adds flows only to a bridge whose uplink leads to such a next hop.
+    The app skips a next hop if the topology declares its MAC address.
     """
 
     name: str = "next_hop"

@@ -1,9 +1,7 @@
 """Check whether a next hop is alive by sending ARP or ND probes and counting the replies.
 
-On a LAN that several hosts share, table lan_to replaces the gateway's source address in each probe.
-
-The replies only increase flow counters, and are not sent to the daemon. A next hop therefore does not appear
-dead when a tenant exceeds its packet-in rate limit.
+The switch counts the replies in flow counters instead of sending them to the daemon. The rate limit for
+packet-ins therefore cannot make a next hop appear dead.
 """
 
 from __future__ import annotations
@@ -23,9 +21,9 @@ from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import FLOOD, GATEWAY, OUTPUT
 
 COUNTED = 92
-"""The priority of the flows in table gateway that count and drop a next hop's probe replies.
+"""The priority of the flows that count a next hop's replies to liveness probes.
 
-It is below the flows that learn virtual IPs, and above the flow that drops unhandled frames to a gateway.
+In table gateway, these flows override the flow that drops unhandled frames.
 """
 
 _TO_GATEWAY: Match = {NETWORK: Var("network"), f.ETH_DST: Var("gateway_mac")}
@@ -43,10 +41,10 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return the flows that count the probe replies of next hops with a static MAC address.
+    """Return the flows that count the probe replies from next hops, with one flow for each next hop.
 
-    A next hop with a learned MAC address needs no extra flow, because its learning flow counts the replies.
-    Routers with the same next hop share one flow, which carries the last router's cookie.
+    Only next hops with a static MAC address need these flows. For a dynamic MAC address, the flow that learns
+    the address already counts the replies.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
     return iter({flow.key: flow for flow in flows}.values())

@@ -117,8 +117,8 @@ _UNICAST_ARP = Template(
 )
 # An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
 _PROBE = Template(ARP_ND, MUST_FLOOD, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
-# Send the neighbour solicitation to a unicast MAC address, but keep its IPv6 multicast address (RFC 6085).
-# A reply to an IPv6 unicast solicitation may omit the target's MAC address (RFC 4861 section 4.4).
+# To avoid flooding, send a neighbour solicitation straight to its target's MAC address (RFC 6085).
+# Keep the multicast IPv6 destination, or the ND reply may omit the MAC address (RFC 4861 section 4.4).
 _UNICAST_ND = Template(
     ARP_ND,
     KNOWN,
@@ -127,7 +127,7 @@ _UNICAST_ND = Template(
     goto=NEXT,
 )
 # Flood neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
-# The switch builds an advertisement by rewriting the solicitation, and cannot add a missing option.
+# The switch can rewrite the link-layer address option for an ND reply, but cannot add that option.
 _NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
@@ -143,8 +143,8 @@ _SOLICITED = Template(
     ],
     goto=ND_ANSWER,
 )
+# Rewriting a neighbour solicitation into an advertisement needs two OpenFlow tables.
 # A flow can set the target's MAC address (nd_tll) only if it matches a neighbour advertisement.
-# Table arp_nd matches the solicitation, so a second table has to complete the advertisement.
 _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(ETH_SRC, ND_TLL), in_port()])
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 

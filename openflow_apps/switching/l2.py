@@ -56,14 +56,11 @@ from vswitchctl.pipeline.tables import (
 )
 
 KNOWN, FLOODED, UNKNOWN, DEFAULT = 100, 90, 10, 0
-"""The flow priorities for MAC address lookup and flooding.
+"""The base flow priorities for MAC address lookup and flooding.
 
 - `KNOWN` is for MAC addresses that the topology declares.
 - `FLOODED` is for broadcast and multicast.
 - `UNKNOWN` is for unknown unicast.
-
-If a flood is split across several flows, the priority of the later flows is higher by 1. The priority for
-flooding frames from a tunnel is higher by 2.
 """
 
 MAX_PORTS_PER_FLOW = 900
@@ -74,9 +71,9 @@ limited, because Open vSwitch stops processing a packet after 4,096 resubmits (o
 """
 
 MAX_CACHED_FLOOD_ACTIONS = 1 << 14
-"""The size of the cache for per-port flooding actions.
+"""The maximum number of cached actions that flood a frame to a port.
 
-Adding a port rebuilds its network's flooding flows. The cache saves encoding the unchanged ports again.
+Adding a port rebuilds its network's flooding flows. With the cache, only the new port's action is encoded.
 """
 
 
@@ -151,9 +148,9 @@ def _shared_flows(owner: Owner) -> Iterator[Flow]:
 
 @dataclass(frozen=True, slots=True)
 class _FloodPorts:
-    """The port settings that determine how a flooded frame is delivered.
+    """The ACL and rate limit settings of the switch ports that receive flooded frames.
 
-    - `ways` gives the next OpenFlow table for each port's copy of the frame. The default is table output.
+    - `ways` maps each port to the OpenFlow table that handles its frames next.
     - `limited` contains the ports with inbound rate limits.
     - `rejecting` contains the ports with inbound ACL reject rules.
     """
@@ -187,7 +184,7 @@ def _table_after_flood(port: SwitchPort) -> Table:
 def _flood_action(port: int, by: Table, limited: bool) -> Action:
     """Return the action that sends a copy of a flooded frame to one port.
 
-    `limited` is true if a meter on this bridge or the next bridge may drop the copy.
+    Set `limited` if a rate limit may drop the copy on its way.
     """
     if limited:
         return apart(load(OUT_PORT, port), resubmit(by))
@@ -197,9 +194,9 @@ def _flood_action(port: int, by: Table, limited: bool) -> Action:
 
 @cache
 def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
-    """Pre-encode the actions that copy a flooded frame to a port, leaving the port number open.
+    """Return a reusable byte template for the actions that flood a frame to one port.
 
-    Return the byte template and the names of the fields that the actions modify.
+    The caller fills in the port number. The second result names the fields that the actions modify.
     """
     load_port = load(OUT_PORT, Var("port"))
     return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
@@ -216,10 +213,11 @@ def _network_flows(network: SwitchNetwork, copies: _FloodPorts) -> Iterator[Flow
 def _flood_flows(
     network: SwitchNetwork, to: tuple[int, ...], copies: _FloodPorts, mesh: int
 ) -> Iterator[Flow]:
-    """Yield the flows that flood the frames of a network to the ports in `to`.
+    """Yield the flows that flood a network's frames to the given ports.
 
-    A non-zero `mesh` restricts the flows to frames from one tunnel mesh. The caller must then omit that
-    mesh's tunnels from `to`, because the remote hosts have already received the frame (split horizon).
+    If `mesh` is not 0, it identifies a full mesh of tunnels, and the flows match only frames from those
+    tunnels. The caller must exclude those tunnels from the ports, so that no host receives a frame twice
+    (split horizon).
     """
     parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
     for part, start in enumerate(parts):
@@ -294,7 +292,7 @@ class L2:
 
 
 def _port_part(port: SwitchPort) -> Part:
-    """Return the group of flows for a port that has no rate limits."""
+    """Return the switching flows of a port without rate limits, as a separately compiled group."""
     return Part(("port", port.ofport), (port, ()), _compile_port)
 
 

@@ -1,15 +1,13 @@
-"""The flows with which the switch learns undeclared MAC addresses behind Linux bridges and uplinks.
+"""The flows that learn the MAC addresses of devices behind uplinks and Linux bridges.
 
-Table l2_learning adds the entries to table l2_learned. The switch learns only on uplinks, on ports to Linux
-bridges, and on links of the network's broadcast tree. Learned entries therefore always follow the tree, and a
-frame cannot loop if a later bridge floods it.
+Learned addresses are stored in table l2_learned. Between bridges, the switch learns only along the network's
+loop-free broadcast tree, so a learned path cannot cause a loop.
 
-If another system uses the MAC address of a declared endpoint, the endpoint's bridge records the duplicate in
-l2_learned. The record does not affect forwarding, because declared addresses are never looked up in that
-table. The commands `macs` and `doctor` report the duplicates (`features/port_security/duplicate_macs.py`).
+If a device uses a MAC address that the topology assigns to an endpoint, the switch records the duplicate.
+Forwarding does not change. The commands `macs` and `doctor` report the duplicate.
 
-Open vSwitch limits learned flows by cookie, so each pair of a port and a network has its own cookie. A flood
-of forged source addresses exhausts only the limit of its ingress port, and does not affect other ports.
+Each port has its own limit of learned addresses in each network, which Open vSwitch enforces by flow cookie.
+A MAC flooding attack on one port therefore does not affect other ports.
 """
 
 from __future__ import annotations
@@ -30,10 +28,12 @@ from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 INVALID, DUPLICATE, KNOWN, UNKNOWN, DEFAULT = 120, 110, 100, 10, 0
-"""The flow priorities in table l2_learning.
+"""The flow priorities in table l2_learning, which checks a frame's source MAC address.
 
-From highest to lowest, the flows match invalid source addresses, duplicates of declared addresses, declared
-addresses, addresses to learn, and all other frames.
+- `INVALID` is for multicast addresses.
+- `DUPLICATE` is for an endpoint's address that arrives on the wrong port.
+- `KNOWN` is for addresses that the topology declares.
+- `UNKNOWN` is for addresses that the switch must learn.
 """
 
 SINGLE_FLOW_LIMIT = 2

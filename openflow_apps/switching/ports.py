@@ -120,7 +120,7 @@ _FROM_SERVICE = Template(
     [load(NETWORK, Var("network")), load(MESH, SERVICE)],
     goto=SOURCE_ADDRESS,
 )
-# The DHCP service receives only frames from local endpoints, which table arp_nd labels with SERVICE.
+# The DHCP service receives only frames from endpoints on its own bridge.
 _INTO_SERVICE = Template(
     OUTPUT, KNOWN, {NETWORK: Var("network"), MESH: SERVICE, OUT_PORT: Var("port")}, [output(Var("port"))]
 )
@@ -148,19 +148,19 @@ _OUTPUT_LAN = Template(OUTPUT, KNOWN, {NETWORK: Var("network"), OUT_PORT: Var("p
 
 @cache
 def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) -> TemplateSet:
-    """Return the ingress and output templates for a port in one network.
+    """Return the flow templates that let a switch port send and receive frames in one network.
 
-    `after` is the table to which frames from the port go next.
+    `after` is the next OpenFlow table for incoming frames.
     """
     output_template = _OUTPUT_LAN if after is LAN_FROM else _OUTPUT_TAGGED if tagged else _OUTPUT_UNTAGGED
     return TemplateSet(_classify_template(tagged, learn, flood, after), output_template)
 
 
 def _table_after_classify(port: SwitchPort) -> Table:
-    """Return the next OpenFlow table for a frame from this port, after its network is identified.
+    """Return the OpenFlow table that handles a port's incoming frames after VLAN classification.
 
-    Frames from a neighbouring bridge skip port security and ARP suppression, because the first bridge has
-    applied both.
+    Port security and ARP suppression run only on the sender's own bridge, so frames from other bridges skip
+    them.
     """
     if port.security is not None:
         return PORT_SECURITY
@@ -170,9 +170,9 @@ def _table_after_classify(port: SwitchPort) -> Table:
 
 
 def _vlan_interface_flows(port: SwitchPort, vlan: VlanHandover) -> Iterator[Flow]:
-    """Yield the flows that connect a VLAN interface's patch port to its parent device.
+    """Yield the flows that implement a VLAN subinterface with a patch port.
 
-    The frames are tagged on the parent device and untagged on the patch port.
+    Frames are tagged on the parent network device and untagged on the patch port.
     """
     mark, vid = cookie(port.owner), VID_PRESENT | vlan.vid
     yield _CLASSIFY_TAGGED(mark, device=vlan.device, vid=vid, far=vlan.far)
@@ -236,9 +236,9 @@ def underlay_flows(owner: Owner, underlay: Underlay) -> Iterator[Flow]:
 
 
 def bond_flows(owner: Owner) -> Iterator[Flow]:
-    """Yield the flows that forward all frames of a bond's bridge with the NORMAL action.
+    """Yield the flows for a bridge that holds a bond. They forward all frames with the NORMAL action.
 
-    Only that action selects the bond member for output and drops frames that arrive on a backup member.
+    Only the NORMAL action selects a link of the bond for output and drops frames from backup links.
     """
     yield _CLASSIFY_BOND(cookie(owner))
     yield _BOND(cookie(owner))

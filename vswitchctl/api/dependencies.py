@@ -1,7 +1,6 @@
 """FastAPI dependencies that give a route the daemon's services, the caller and worker threads.
 
-Throughout the API, a dependency that does not block is a coroutine, because FastAPI runs every ordinary
-function in a thread.
+Declare non-blocking dependencies with `async def`. FastAPI would otherwise use a worker thread for each call.
 """
 
 from __future__ import annotations
@@ -29,10 +28,10 @@ Waiting requests have a separate limit so that a thread is always available for 
 """
 
 FOR_TENANTS = "__vswitchctl_for_tenants__"
-"""The name of the attribute that allows tenant-restricted API tokens to use a route handler.
+"""The name of the attribute that marks a route handler as safe for tenants.
 
-The handler must return only the tenant's own objects. It either returns a list that is filtered
-automatically, or has a `TenantDep` or `InventoryDep` parameter.
+An API token that is restricted to a tenant can use only marked handlers. A marked handler must return only
+that tenant's objects.
 """
 
 T = TypeVar("T")

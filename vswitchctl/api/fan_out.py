@@ -1,8 +1,7 @@
 """Send a list request to all hosts, merge the replies, and report the hosts that fail.
 
-A list covers all hosts if its item class derives from `OnHost`. With `?host=NAME`, `api/host_proxy.py`
-forwards the request to the named host instead. A request that comes from another daemon is never sent on to
-further hosts.
+This applies only to lists of host-specific objects, such as bridges. It does not apply if the request names
+one host with `?host=NAME` or comes from another daemon.
 """
 
 from __future__ import annotations
@@ -80,7 +79,7 @@ class Peers(Protocol):
 
 
 class Alone:
-    """An implementation of `Peers` for a standalone daemon that knows no other hosts."""
+    """A stub cluster client for a standalone daemon, which has no other hosts to query."""
 
     host = ""
 
@@ -121,7 +120,7 @@ def question_of(request: Request, *but: str) -> PeerRequest:
 
 
 def waits(query: Sequence[tuple[str, str]]) -> float:
-    """Return how many seconds a request may block: the sum of `wait`, `window` and `timeout`."""
+    """Return the total waiting time in seconds that a request's query parameters specify."""
     texts = [value for name, value in query if name in ("wait", "window", "timeout")]
     return sum(float(text) for text in texts if re.fullmatch(r"[0-9]{1,4}(\.[0-9]*)?", text))
 
@@ -158,10 +157,10 @@ class Elsewhere(Generic[V]):
                 self._unknown = error
 
     def with_own(self, own: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
-        """Wait for the remote hosts, and merge their items with the local items that `own` returns.
+        """Return the merged list items of all hosts, and an error message for each host that failed.
 
-        Return the merged items and an error message for each host that failed. Raise an error if the request
-        is invalid or if all hosts fail.
+        The callback `own` reads the local host's items. Raise an error if the request is invalid or if all
+        hosts fail.
         """
         parts = {self._peers.host: outcome(lambda: located(own(), self._peers.host))}
         for host, reply in self._replies.items():
@@ -174,7 +173,7 @@ class Elsewhere(Generic[V]):
 
 
 def located(views: Sequence[V], host: str) -> Sequence[V]:
-    """Label each list item with the host that reported it, if the item's class derives from `OnHost`."""
+    """Add the host's name to each list item. Items that are not host-specific stay unchanged."""
     if not host or not views or not isinstance(views[0], OnHost):
         return views
     return [view.model_copy(update={"host": host}) for view in views]
@@ -204,13 +203,10 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
 
 
 def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
-    """Separate the hosts' successful replies from their errors.
+    """Split the hosts' results into successful replies and error messages, both keyed by host name.
 
-    Return the replies in host name order, and an error message for each failed host. NotFound does not count
-    as a failure, because an object may exist on only one host.
-
-    Raise UserError if the local host, `own`, rejects the request as invalid. Raise the most specific error if
-    all hosts fail, and NotFound if no host has the object.
+    NotFound is ignored unless all hosts report it, because an object may exist on only one host. Raise an
+    error if all hosts fail, or if the local host (`own`) rejects the request as invalid.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
     not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}

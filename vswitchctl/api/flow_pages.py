@@ -59,10 +59,9 @@ class Flows:
 
 
 def flows_of_hosts(request: Request, own: LocalFlowReader, query: FlowQuery, after: Cursor | None) -> Flows:
-    """Query the flows of all hosts that the request covers, starting at the cursor `after`.
+    """Return the OpenFlow flows of the requested hosts, starting at the given pagination cursor.
 
-    The callback `own` reads the flows of the local host. Raise an error if the query is invalid or if all
-    hosts fail.
+    Raise an error if the query is invalid or if all hosts fail.
     """
     return _FlowFanOut(request, own, query, after).flows()
 
@@ -158,7 +157,7 @@ class _FlowFanOut:
             try:
                 part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])
             except RetryableError:
-                # The host has just become unreachable. The request for the next page will report it.
+                # End the page early if the host is unreachable, and let the next page report the failure.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 

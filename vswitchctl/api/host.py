@@ -70,9 +70,9 @@ class Host:
     ) -> None:
         """Create the services that the API routes call.
 
-        - `local_store` serves requests about this host. Unlike `store`, it does not load the topologies of
-          remote hosts.
-        - `hand_over` and `aborted` are the live migration callbacks of `MigrationCoordinator`.
+        - `store` provides the topologies of all hosts, and `local_store` provides only this host's
+          topologies.
+        - `hand_over` and `aborted` are callbacks for the live migration of VMs.
         - `process_problems` returns the problems to show in this host's status.
         """
         self.name = name

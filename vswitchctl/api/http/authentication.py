@@ -251,10 +251,10 @@ def _wrap_send_with_audit(send: Send, caller: Caller, peer: Peer, scope: Scope, 
 
 
 def _audit(caller: Caller, peer: Peer, scope: Scope, call: Call | None, status: int) -> None:
-    """Write an audit log line for an accepted or refused request, unless the viewer role permits it.
+    """Write a request and its status to the audit log. Skip requests that need only the viewer role.
 
-    The line contains the caller, the client address, the method, the path and the status. To prevent log
-    injection, the line omits the query and the headers, and quotes the caller and the path.
+    To prevent log injection, the log line omits the query and the headers, and quotes the caller and the
+    path.
     """
     if call is not None and call.role is not Role.VIEWER:
         path = json.dumps(scope["path"])

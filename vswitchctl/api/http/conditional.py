@@ -47,7 +47,7 @@ ETAG_RESPONSES: Final[dict[str, Any]] = {
         304: {"description": "The object has not changed: its ETag matches the If-None-Match header."},
     }
 }
-"""The OpenAPI description of the replies of a route that supports ETags."""
+"""The OpenAPI documentation of the ETag header and of status 304 (Not Modified)."""
 
 
 def represented(request: Request, generation: int, content: str, *, state: bool = False) -> Response:
@@ -80,7 +80,7 @@ class Condition:
         return (self._if_none_match or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
-        """Return the generation that the topology must have for the write to succeed.
+        """Return the version number (generation) that the client expects the topology to have.
 
         Return 0 if the topology must not exist, and None if the request has no precondition. Raise Outdated
         if the precondition is already known to fail. This method may block.
@@ -110,9 +110,9 @@ class Condition:
         )
 
     def _check_if_none_match(self, topology: str, now: int) -> int:
-        """Raise Outdated if If-None-Match lists `now`, the topology's current generation number.
+        """Check the If-None-Match header, and return the topology's current version number.
 
-        Otherwise, return `now`. See RFC 9110 section 13.1.2.
+        Raise Outdated if the header lists that version (RFC 9110 section 13.1.2).
         """
         if str(now) in (text for _, text in _parse_etags(self._if_none_match or "")):
             raise Outdated(

@@ -75,8 +75,9 @@ class _CachedReply:
 class _Record:
     """The cache entry for one idempotency key.
 
-    `request` is a hash of the original request. The future `answer` resolves to None if the request was
-    refused, so that a retry is executed again.
+    - `request` is a hash of the original request.
+    - `answer` provides the reply when it is ready. A result of None means that a retry must run the request
+      again.
     """
 
     request: bytes

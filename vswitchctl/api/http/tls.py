@@ -118,7 +118,7 @@ class Telling:
         self._connection = connection
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **named: Any) -> ssl.SSLObject:
-        """Create an SSL object whose handshake sends the TLS alert on failure.
+        """Create an SSL object that sends a TLS alert to the client if the handshake fails.
 
         `wrap_bio` is the only method of `ssl.SSLContext` that asyncio calls.
         """
