@@ -1,7 +1,7 @@
 """Create FastAPI routers with the settings that all routes of the API share.
 
-FastAPI inspects a handler's signature once for its route, and again for each router that includes the route.
-The inspection slows down the start of the daemon, so each route is created only once, in its final form.
+Each router gets these settings directly, and not from a parent router. Nested routers would slow the daemon's
+start, because FastAPI inspects every route handler again at each level.
 """
 
 from __future__ import annotations
@@ -44,10 +44,9 @@ def operation_id(route: APIRoute) -> str:
 
 
 def noun_router(tag: str = "", prefix: str = "", *, below: str = PREFIX) -> APIRouter:
-    """Create the router for one resource type.
+    """Create the FastAPI router for one type of API resource, such as hosts or tokens.
 
-    `tag` is the section of the OpenAPI document that lists the routes. Leave `tag` empty if each route sets
-    its own tag.
+    `tag` is the heading of the routes in the OpenAPI documentation. Omit it if each route sets its own tag.
     """
     return APIRouter(
         prefix=below + prefix,

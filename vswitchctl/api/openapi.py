@@ -108,7 +108,7 @@ REFUSALS: Final = {
 
 def describe(document: dict[str, Any], calls: Calls) -> None:
     """Add error replies, shared parameters, roles and examples to FastAPI's OpenAPI document."""
-    # Import the examples only now, because they load all data models and are rarely needed.
+    # Import the OpenAPI examples on demand, because they load all data models and are rarely needed.
     from vswitchctl.api.examples import EXAMPLES
 
     responses = document["components"].setdefault("responses", {})

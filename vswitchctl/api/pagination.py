@@ -1,10 +1,10 @@
 """Paginate, filter and sort the API's lists, and send them as a JSON array or as NDJSON.
 
-A route handler returns only the items of the local host. This module adds the items of the remote hosts, and
-handles the query parameters `limit`, `cursor`, `topology` and `tenant`.
+A route handler lists only the local host's items, such as its bridges. This module adds the items of the
+remote hosts.
 
-The cursor for the next page holds the sort key of the last returned item. A cursor therefore stays valid when
-items are added or removed.
+A client requests the next page with a cursor. The cursor holds the sort key of the last returned item, so it
+stays valid when items are added or removed.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ NAMING: Final = frozenset(
         "id",
     }
 )
-"""The names of the fields that identify an item in a list.
+"""The identifying fields by which API lists are sorted, such as `host` and `name`.
 
-A list is sorted by these fields, in the order in which the item's class declares them.
+If an item's class has several of these fields, the field that is declared first is the primary sort key.
 """
 
 FILTERS: Final = {
@@ -80,7 +80,7 @@ LINK_HEADER_SCHEMA: Final = {
 
 
 LocalViewReader = Callable[[], Sequence[View]]
-"""A function that returns the list items of the local host, or raises an error."""
+"""A function that returns the local host's results for an API list request, or raises an error."""
 
 
 class Page(NamedTuple):
@@ -117,8 +117,7 @@ PageDep = Annotated[Page, Depends(_page)]
 def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any], dict[str, Any]]:
     """Add pagination and filters to an API route handler that returns a list.
 
-    Return the wrapped handler and the OpenAPI options for its route. The handler is wrapped only if its
-    return type is a tuple of `View` objects.
+    Return the wrapped handler and its OpenAPI options. A handler that returns no list is not wrapped.
     """
     signature = inspect.signature(endpoint, eval_str=True)
     view = _view_of(signature)
@@ -153,9 +152,9 @@ def _view_of(signature: inspect.Signature) -> type[View] | None:
 def _wrap_list_handler(
     path: str, endpoint: Callable[..., Any], signature: inspect.Signature, view: type[View]
 ) -> Callable[..., Any]:
-    """Wrap a route handler so that it accepts the pagination and filter parameters of a list.
+    """Wrap a route handler so that it accepts query parameters for pagination and filtering.
 
-    A synchronous handler still runs in a thread, and a coroutine still runs in the event loop.
+    The wrapper is asynchronous only if the handler is, so that FastAPI runs blocking handlers in a thread.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
@@ -189,7 +188,7 @@ def _wrap_list_handler(
         try:
             return tenant.views(endpoint(**arguments))
         except NotFound as error:
-            # Drop the error's remedy, because the remedy may name objects of other tenants.
+            # Remove the hint from the error message, because it may name objects of other tenants.
             raise NotFound(error.message) from error
 
     @functools.wraps(endpoint)
@@ -231,7 +230,8 @@ async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
 def _filters(view: type[View]) -> list[str]:
     """Return the query filters (`topology`, `tenant`) that an API list supports.
 
-    A filter is supported if the list's items, or objects nested in them, have a field of the same name.
+    For example, a list supports `?tenant=` if its items have a `tenant` field. A field of a nested object,
+    such as a VM's NIC, counts too.
     """
     nested_fields = [
         field_name
@@ -255,9 +255,9 @@ def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
 
 
 def _matches_filter(one: View, name: str, value: str) -> bool:
-    """Return whether a list item, or an item nested in it, matches the filter `name=value`.
+    """Return whether an item of an API list matches a query filter, such as `?tenant=red`.
 
-    A tenant may be given as TOPOLOGY/NAME.
+    A match in a nested object, such as a VM's NIC, counts too. A tenant may be written as TOPOLOGY/NAME.
     """
     if name in type(one).model_fields:
         field_value = getattr(one, name)
@@ -314,12 +314,10 @@ def _build_list_reply(
 
 
 def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[list[View], str | None]:
-    """Sort a list by the fields in `names`, and return one page and the cursor for the next page.
+    """Sort an API list, and return the requested page and a cursor for the next page, if any.
 
-    On the last page, the returned cursor is None. A cursor holds the sort key of the last returned item.
-    Several items can share that key, so the cursor also counts how many of them were returned.
-
-    Raise UserError if the client's cursor is invalid.
+    The cursor holds the sort key of the page's last item. It also holds an offset, because several items can
+    have the same sort key. Raise UserError if the client sent an invalid cursor.
     """
 
     def key(one: View) -> tuple[Any, ...]:
@@ -354,7 +352,10 @@ def encoded(values: Sequence[Any]) -> str:
 
 
 def decoded(cursor: str, types: Sequence[type]) -> list[Any]:
-    """Decode a pagination cursor. Raise UserError unless its values have the given types."""
+    """Decode a pagination cursor, which is a JSON array encoded in base64.
+
+    `types` gives the expected type of each array element. Raise UserError if the cursor is invalid.
+    """
     try:
         values = json.loads(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)))
     except (binascii.Error, ValueError, RecursionError):

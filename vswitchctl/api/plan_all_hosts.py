@@ -26,23 +26,21 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
 ) -> PlanView:
-    """Collect the planned changes from all hosts of a topology, and merge them into one plan.
+    """Ask each host what a topology update would change there, and merge the replies into one plan.
 
-    An unreachable host adds a warning to the plan. If a host rejects the change, its error is raised.
-
-    - `hosts` names the hosts that the topology uses before or after the change.
-    - `own` computes the plan of the local host.
-    - `body` is the request body to send to the remote hosts.
+    If a host is unreachable, add a warning to the plan. If a host rejects the update, raise its error.
+    `hosts` must include the hosts of both the old and the new topology. The callback `own` computes the local
+    host's plan.
     """
     peers = peers_of(request)
-    # Omit the long topology diff from a reply to another host, which has already computed the diff.
+    # If another host sent this request, omit the long topology diff, because that host computes it too.
     if caller_of(request).host:
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
     original = question_of(request)
     # Omit fields with default values, because a host with an older release rejects unknown fields.
-    # Pydantic's `exclude_unset` is not enough, because all fields of a stored object count as set.
+    # Pydantic's `exclude_unset` would not omit default values, because all stored fields count as set.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
     question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})
@@ -67,7 +65,10 @@ def planned(
 
 
 def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
-    """Add the ID of this host's database to a plan, so that a split brain can be detected."""
+    """Add the ID of this host's database to the host's report of planned changes.
+
+    All hosts should share one database, so different IDs reveal a split brain.
+    """
     local_host = peers.known().get(peers.host)
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 

@@ -73,9 +73,9 @@ def problem_of(error: VswitchctlError) -> Problem:
 
 
 def operation_problem(operation: OperationView) -> Problem:
-    """Return the RFC 9457 error document that reports a failed operation, such as an apply.
+    """Return the RFC 9457 error document that reports a failed topology change.
 
-    The status is 502 Bad Gateway, because the host rejected the changes that the daemon requested.
+    The status is 502 Bad Gateway, because the request was valid but a host could not apply the change.
     """
     return Problem(
         type=URN + "operation-failed",
@@ -158,8 +158,7 @@ def _handle_http_error(request: Request, error: Exception) -> Response:
 def _allowed_methods(request: Request) -> list[str]:
     """Return the HTTP methods that the request's path accepts, for the Allow header of a 405 reply.
 
-    Starlette reports the methods of only one route. This function combines all routes that best match the
-    path.
+    A path can have several routes, such as GET and PUT, but Starlette reports the methods of only one route.
     """
     matches = [
         (_literal_length(route.path), route.methods or set())
@@ -171,10 +170,9 @@ def _allowed_methods(request: Request) -> list[str]:
 
 
 def _literal_length(path: str) -> int:
-    """Return the length of a URL path template without its `{placeholders}`.
+    """Measure how specific a URL path template is, by counting the characters outside placeholders.
 
-    A greater length means a more specific route. For example, `{name}:rollback` is more specific than
-    `{name}`.
+    For example, `{name}:rollback` is more specific than `{name}`.
     """
     return len(re.sub(r"\{[^}]*\}", "", path))
 
@@ -201,8 +199,8 @@ def _describe_exception(request: Request, error: Exception) -> str:
 
 
 def _handle_unexpected_error(request: Request, error: Exception) -> Response:
-    # After this handler returns, Starlette raises the exception again.
-    # The HTTP server logs the exception's traceback and closes the connection.
+    # Do not log the exception here: Starlette re-raises it, and the HTTP server logs the traceback.
+    # Send `Connection: close`, because the HTTP server closes the connection after an exception.
     return problem_response(
         Problem(
             type=URN + "internal-error",

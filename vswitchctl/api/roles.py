@@ -1,13 +1,11 @@
-"""Declare on each route handler which role the route requires, and whether tenants may use the route.
+"""Define which role each API route requires, and whether tenants may use the route.
 
-    @router.post("/trace")
-    @access(Role.VIEWER, tenants=True)
-    async def trace(...)
+By default, GET requires the viewer role, other methods require the operator role, and tenants are refused. To
+override the defaults, decorate the route handler, for example with `@access(Role.VIEWER, tenants=True)`.
 
-By default, GET requires the viewer role, other methods require the operator role, and tokens that are
-restricted to a tenant are refused. With `tenants=True`, a list contains only the items that the tenant owns.
-A route that is not a list must also have a `TenantDep` or `InventoryDep` parameter, which filters the data
-for the tenant. Without such a parameter, the route still refuses a tenant's token.
+A tenant must see only its own data. Lists are filtered automatically. A handler that returns no list must
+filter its reply through a `TenantDep` or `InventoryDep` parameter. Without that parameter, tenants are
+refused.
 """
 
 from __future__ import annotations
@@ -54,7 +52,7 @@ def access(role: Role | None = None, *, tenants: bool = False) -> Callable[[F], 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One HTTP method of a route, with its access rule. `path` is the OpenAPI path template."""
+    """An API call, such as `GET /topologies/{name}`, and the permissions that it requires."""
 
     method: str
     path: str
@@ -67,13 +65,16 @@ class Call:
 
 
 class Calls:
-    """A lookup table of an application's routes. As in FastAPI, the first matching route applies."""
+    """A table of all API routes, used to look up the permissions that a request requires.
+
+    As in FastAPI, the first matching route applies.
+    """
 
     def __init__(self, routes: Iterable[BaseRoute], open_paths: frozenset[str]) -> None:
-        """Collect the access rule of each route.
+        """Record the permissions that each API route requires.
 
-        `open_paths` lists paths that any tenant may read because they contain no tenant data, such as the
-        path of the OpenAPI document.
+        Every tenant may read the URL paths in `open_paths`, such as `/openapi.json`, because they serve no
+        tenant data.
         """
         self._calls = []
         for context in iter_route_contexts(list(routes)):

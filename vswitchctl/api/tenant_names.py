@@ -8,7 +8,7 @@ from vswitchctl.topology.queries.vm_references import named_ends
 
 
 def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
-    """Return whether the tenant owns an object with the name `text`, such as 'web1' or 'shop/web1'.
+    """Return whether the tenant owns an object with the given name, such as 'web1' or 'shop/web1'.
 
     `kinds` lists the object types to search, such as 'nodes' or 'networks'.
     """

@@ -1,9 +1,9 @@
-"""Restrict the API so that a tenant's token sees only the objects of that tenant.
+"""Restrict the API so that a tenant sees only its own objects.
 
 - Access is denied by default.
-- A route that returns a list omits the items that the tenant does not own.
-- Any remaining route must filter its data through a `TenantDep` or `InventoryDep` parameter. Otherwise the
-  route refuses a tenant's token.
+- Lists are filtered automatically.
+- A route that returns no list needs a `TenantDep` or `InventoryDep` parameter to filter its reply.
+- A route without filtering refuses tenants.
 - A request for another tenant's object fails with NotFound, and the error suggests no similar names.
 """
 
@@ -44,12 +44,15 @@ HIDDEN_FAULT = FaultView(
     reason="there is a fault in the network infrastructure that the tenants share",
     remedy="Ask an admin to run: vswitchctl status",
 )
-"""A generic fault shown to a tenant if the real fault could reveal the underlay or other tenants."""
+"""The generic message that a tenant sees for a fault in the shared network infrastructure.
+
+The real message could reveal details of the underlay network or of other tenants.
+"""
 
 SHARED_ENTITY_PREFIXES = ("nodes/", "links/")
-"""The name prefixes of shared objects that may appear in any tenant's packet trace.
+"""The object types that every tenant may see in a packet trace.
 
-The packets of all tenants pass through bridges and through the links between bridges.
+Bridges ('nodes/') and their links ('links/') are visible, because they carry the traffic of all tenants.
 """
 
 
@@ -65,9 +68,9 @@ This module ensures that these filters reveal nothing about other tenants.
 """
 
 ALLOWED_TRACE_FIELDS = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
-"""The `TraceRequest` fields that a tenant may set.
+"""The parameters that a tenant may set when requesting a packet trace.
 
-Arbitrary header fields are excluded, because they could imitate a packet of another tenant.
+A tenant may not set arbitrary packet headers, because it could then imitate another tenant's traffic.
 """
 
 
@@ -78,9 +81,9 @@ ENTITY_FILTERS = {
     "port": ("port", ("interfaces", "links", "nodes")),
     "entity": ("entity", ("",)),
 }
-"""The API query filters that name an object, such as `?network=web`.
+"""The query filters, such as `?network=web`, in which a tenant may name only its own objects.
 
-A tenant may name only its own objects. Each value is (noun for error messages, object types to search).
+For each filter, the table gives a label for error messages and the object types that the filter accepts.
 """
 
 V = TypeVar("V", bound=View)
@@ -117,7 +120,7 @@ class TenantScope:
         )
 
     def _owned_by_topology(self) -> dict[str, TenantPart]:
-        """Return the objects that the tenant owns, by topology name."""
+        """Return a dictionary that maps each topology name to the tenant's objects in that topology."""
         ownership = {}
         for view in self._host.inventory.topologies():
             if self._tenant.within(view.name):
@@ -158,10 +161,10 @@ class TenantScope:
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
-        """Restrict a tenant's request for MAC addresses or conntrack entries to the tenant's own data.
+        """Check a tenant's request for an API list, and return the arguments for the route handler.
 
-        Return the new arguments for the route handler. For any kind of list, raise NotFound if the request
-        names an object that the tenant does not own. `topology` is the topology name in the URL path, if any.
+        Raise NotFound if the request names an object that the tenant does not own. Add a tenant filter to
+        queries for MAC addresses or conntrack entries.
         """
         arguments, filters = dict(given), {"topology": topology, **given}
         for name, value in given.items():
@@ -311,7 +314,7 @@ class TenantScope:
         return self._without_foreign_fault(view)
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
-        """Hide the details of a fault in a trace if the tenant does not own the faulty component."""
+        """Hide from a tenant why a traced packet is lost, if a faulty component is not the tenant's."""
         for direction, path in (("forth", view.forth), ("back", view.back)):
             if path is not None and path.fault is not None and not self.views([path.fault]):
                 sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
@@ -321,10 +324,10 @@ class TenantScope:
         return view
 
     def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
-        """Return the error that refuses a packet trace through objects that the tenant does not own.
+        """Return the error for a packet trace that would reveal objects that the tenant does not own.
 
-        The message may name an ACL that several tenants share. It does so only if the ACL is attached to one
-        of this tenant's interfaces, because the tenant then already knows the name.
+        The message normally names no object. The exception is a shared ACL on the tenant's own interface,
+        because the tenant already knows that ACL's name.
         """
         shared_acls = {
             f"{name}/acls/{acl}": acl
@@ -383,7 +386,7 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
 def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
     """Return whether an item of an API list belongs to the tenant.
 
-    If the item names no tenant, check whether the tenant owns the topology object that the item describes.
+    Use the item's `tenant` field if it is set. Otherwise look the item up among the tenant's objects.
     """
     view_tenant = getattr(view, "tenant", "")
     return bool(view.owner) and (
@@ -392,15 +395,15 @@ def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
 
 
 def _without_foreign_names(view: V, mine: TenantPart) -> V:
-    """Return an API list item with all references to other tenants' or shared objects removed."""
+    """Return an item of an API list without its references to objects that the tenant does not own."""
     visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
     return view.model_copy(update=visible) if visible else view
 
 
 def _tenant_summary(view: TopologyView, mine: TenantPart, tenant: TenantView | None) -> TopologyView:
-    """Return the topology summary that a tenant sees, which counts only the tenant's own objects.
+    """Return a summary of a topology that covers only one tenant's objects.
 
-    The summary shows the tenant's own status, because the overall status could name other tenants' objects.
+    The overall status message is left out, because it could mention objects of other tenants.
     """
     document = mine.document
     status = {"status": tenant.status, "reason": tenant.reason} if tenant is not None else {"reason": ""}

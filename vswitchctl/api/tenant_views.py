@@ -42,7 +42,7 @@ def own_address(view: AddressView, own: TenantPart) -> AddressView | None:
 
 
 def own_nat_fields(view: RouterView, own: TenantPart) -> dict[str, object]:
-    """Return a router's outside network, floating IPs and port forwards, limited to one tenant."""
+    """Return the NAT settings of a router that a tenant may see, such as its own floating IPs."""
     return {
         "outside": view.outside if view.outside in own.document.networks else "",
         "floating": {address: text for address, text in view.floating.items() if own.has_target(text)},

@@ -50,10 +50,10 @@ TopologyLookup = Callable[[str], Topology | None]
 
 @dataclass(frozen=True, slots=True)
 class _ParsedBody:
-    """A cached parse result, with hashes that detect whether the next request has the same topology.
+    """A parsed topology, cached so that the next request does not have to parse it again.
 
-    - `body` is the hash of the whole request body.
-    - `layout` is the hash of the topology without its groups and ACLs.
+    - `body` is a hash of the request body. It detects an identical request.
+    - `layout` is a hash of the topology without its ACLs and groups. It detects that the rest is unchanged.
     """
 
     body: bytes
@@ -62,10 +62,10 @@ class _ParsedBody:
 
 
 class DocumentParser:
-    """A parser for JSON topologies that reuses objects from the previous version of the topology.
+    """A parser for JSON topologies that makes small edits of a large topology fast.
 
-    For example, an unchanged network remains the same Python object as in the last request or in the stored
-    topology. Validation, planning and flow compilation recognise the object by identity, and skip it.
+    If an object, such as a network, is unchanged, the parser returns the same Python instance as before.
+    Validation, planning and flow compilation can then skip that object.
     """
 
     def __init__(self) -> None:
@@ -89,7 +89,7 @@ def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topolog
 
 
 class FileParser:
-    """A parser for YAML topology files that reuses unchanged objects from the previous version."""
+    """A parser for YAML topology files. To save time, it reuses the objects that were not edited."""
 
     def __init__(self) -> None:
         self._last: tuple[ReadFile, TopologyDocument] | None = None
@@ -119,10 +119,10 @@ class FileParser:
 
 @without_collecting
 def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
-    """Parse a JSON request body. Raise ValidationError if the body does not match the schema.
+    """Parse the JSON topology in a request. Raise ValidationError if it does not match the schema.
 
-    `last` is the result for the previous request. If only groups and ACLs have changed since then, the
-    remaining sections of the topology are taken from `last` to save time.
+    `last` caches the topology of the previous request. If the client has edited only ACLs and groups, all
+    other sections are copied from this cache to save time.
     """
     try:
         data = from_json(body)
@@ -132,16 +132,15 @@ def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _Parsed
         if last is not None and last.layout == layout:
             return _ParsedBody(digest, layout, _with_policy(data, policy, last.document.topology))
     except (ValueError, TypeError, KeyError, AttributeError):
-        # Fall back to validating the whole document, which reports the exact error.
+        # The request is malformed, so let pydantic validate the whole body and report the exact error.
         layout = b""
     return _ParsedBody(digest, layout, TopologyDocument.model_validate_json(body))
 
 
 def _with_policy(data: dict[str, Any], policy: dict[str, Any], last: Topology) -> TopologyDocument:
-    """Parse only the groups and ACLs of a request, and reuse the rest of the previous topology.
+    """Parse only the ACLs and groups in a request, and reuse the rest of the previous topology.
 
-    `data` is the decoded request body, and `policy` holds its groups and ACLs. Raise ValidationError (a
-    subclass of ValueError) if they do not match the schema.
+    Raise ValidationError (a subclass of ValueError) if the request does not match the schema.
     """
     parsed = Topology.model_validate_json(to_json({"name": last.name, **policy}))
     topology = last.model_copy(update={name: getattr(parsed, name) for name in POLICY_SECTIONS})
@@ -160,10 +159,9 @@ FileName = Annotated[
         ),
     ),
 ]
-"""The query parameter that names the uploaded topology file.
+"""The query parameter that gives the name of the uploaded topology file.
 
-The length of the name is limited to save memory, because the daemon stores 'FILE:LINE' for every object in
-the file.
+The daemon stores the file name with every object of the topology, so its length is limited to save memory.
 """
 
 

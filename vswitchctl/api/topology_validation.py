@@ -57,10 +57,10 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
-    """Suggest `vswitchctl node remove` in an error about a node that is not in the topology file.
+    """Add the hint `vswitchctl node remove` to an error that editing the topology file cannot fix.
 
-    `kept` names the nodes that were added with a command or the API instead of the file. Only errors about
-    these nodes or their links get the suggestion.
+    Nodes that were added with the CLI or the API are not in the file. `kept` lists these nodes. Only errors
+    about them or their links get the hint.
     """
     link = re.match(r"links\[(\d+)\]", error.path)
     is_about_node = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
@@ -77,10 +77,13 @@ def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str
 
 
 def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
-    """Validate a new version of a topology, and return the currently stored version, if any."""
+    """Validate a topology that a client sent. Return the stored version that it would replace.
+
+    Return None if the topology is new.
+    """
     name = document.topology.name
     stored = known(host, name)
-    # For a rollback (`exact` is true), accept values that earlier versions of the topology already had.
+    # A rollback may restore old settings of the topology, even if this release would reject them as new.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
@@ -103,8 +106,8 @@ def check(
 
     `known` is the currently stored version of the topology. Unchanged objects are not validated again.
 
-    `past` loads the earlier versions. They are needed only to decide whether to tolerate an exceeded limit,
-    or a value that only older releases accepted.
+    Older releases accepted some values and sizes that are now rejected. These are tolerated if an earlier
+    version of the topology already had them. The callback `past` loads the earlier versions.
     """
     topology, sources = document.topology, document.sources
 
@@ -139,14 +142,14 @@ def _find_errors(document: TopologyDocument, known: Stored | None) -> tuple[Find
 
     errors = validate_edit(topology, former, place)
     errors = tuple(_add_removal_remedy(error, document.topology, kept) for error in errors)
-    # The number of flows that the ACLs need can be computed only for a valid document.
+    # Count the OpenFlow flows of the ACLs last, because counting requires a valid topology.
     return errors or tuple(check_acl_costs(acl_costs(document.topology), place))
 
 
 def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[Finding, ...]:
-    """Validate only the ACLs and groups that have changed since the previous version of a topology.
+    """Validate only the edited ACLs and groups of a topology.
 
-    The previous version `former` must be valid, and nothing except ACLs and groups may have changed.
+    The caller must ensure that nothing else was edited, and that the topology was valid before the edit.
     """
     topology = document.topology
 

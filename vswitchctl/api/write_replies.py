@@ -21,9 +21,10 @@ from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
 OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
-"""The key under which the idempotency middleware stores a callback in the ASGI scope.
+"""The key of a callback in the request's ASGI scope.
 
-The callback notifies the middleware as soon as the requested topology change has started.
+The API calls the callback when a topology change starts. The idempotency middleware uses it to record the
+change, so that a retried request does not start the change twice.
 """
 
 Wait = Annotated[
@@ -68,10 +69,10 @@ class Write:
         return self.condition.expected(self.host, topology)
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
-        """Start an operation, and return the HTTP reply.
+        """Start a topology change, and return the HTTP reply.
 
-        If the client waits for the end, the status is 200 for success and 502 for failure. If the client does
-        not wait or the operation is still running, the status is 202.
+        The status is 200 if the change succeeded, and 502 if it failed. The status is 202 if the change is
+        still running or the client chose not to wait.
         """
         operation = await in_thread(self._waiting, start)
         on_started: Callable[[OperationView], None] | None = self._request.scope.get(OPERATION_CALLBACK_KEY)
@@ -105,4 +106,7 @@ async def _build_create_request(
 
 ChangeDep = Annotated[Write, Depends(_build_change_request)]
 CreateDep = Annotated[Write, Depends(_build_create_request)]
-"""The FastAPI dependency for routes that can create an object. It supports If-None-Match."""
+"""The FastAPI dependency for write requests that may create an object.
+
+A client can send `If-None-Match: *` to avoid overwriting an existing object.
+"""

@@ -114,8 +114,8 @@ def confirm(
 ) -> None:
     """Show the planned changes, and ask the user for confirmation unless --yes is given.
 
-    With --json, the plan goes to standard error. The topology may change while the prompt is open. To avoid
-    overwriting that change, the caller sends the plan's topology version as a precondition.
+    Another user may edit the topology while the prompt is open. To avoid overwriting that edit, the caller
+    must apply the changes only if the topology's version is unchanged.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
@@ -137,10 +137,9 @@ def finish(
     json: bool,
     plan: PlanView | None = None,
 ) -> None:
-    """Wait for an operation, such as an apply, to finish, and print its result.
+    """Wait for a topology change to finish, and print its result.
 
-    If `timeout` is None, the function does not wait. `plan` is used only to print the total number of
-    changes.
+    If `timeout` is None, print the current state without waiting.
     """
     last = operation if timeout is None else _wait_for_operation(client, operation, timeout)
     if json:
@@ -166,8 +165,8 @@ def finish(
 def _format_success(last: OperationView, plan: PlanView | None) -> str:
     """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
 
-    With several hosts, the number of changes comes from `plan`, because the daemon's progress report counts
-    only the changes on its own host.
+    The daemon counts only the changes on its own host. For several hosts, the message therefore shows the
+    number of planned changes.
     """
     changes = counted(last.total, "change")
     if last.hosts and plan is not None:

@@ -18,7 +18,7 @@ def print_faults(client: Client, topology: str) -> None:
     """Print warnings about the faults of a topology and of the hosts. The exit code is not affected."""
     try:
         faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
-    except NotFound:  # Older releases of the daemon do not report the network's health.
+    except NotFound:  # Print no warnings if the daemon is too old to report network faults.
         return
     except VswitchctlError as error:
         print_lines([f"warning: the health of topology '{topology}' is unknown: {error.message}"], err=True)

@@ -1,8 +1,7 @@
-"""The table of all commands, and the code that loads a command on demand.
+"""The table of all CLI commands, and the code that loads a command on demand.
 
-Typer reads the signature of each function that it turns into a command. Reading all signatures takes longer
-than running most commands. Therefore only the requested command is loaded, unless the user asks for the help
-or types an unknown command.
+Loading all commands into Typer takes longer than running a typical command. The CLI therefore loads them all
+only to print the help or to suggest a correction for a mistyped command.
 """
 
 from __future__ import annotations
@@ -97,8 +96,7 @@ class Commands(Group):
         return self.commands.get(cmd_name)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        # Do not expand aliases during shell completion, because the command line is still incomplete.
-        # For example, the incomplete command `acl show` must not become `show acls`.
+        # Do not expand command aliases during shell completion, because the user is still typing.
         return super().resolve_command(ctx, args if ctx.resilient_parsing else translate(args, FILES))
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
@@ -117,7 +115,7 @@ def commands_of(file: str) -> dict[str, Any]:
     """Import one CLI module, and return its commands by name, in the order that `--help` lists them."""
     app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
     names = [name for name, command_file in FILES.items() if command_file == file]
-    # A module defines `register` if it has subcommands, or if a command is not named after its function.
+    # A module with subcommands or custom command names adds its commands in its own `register` function.
     if hasattr(module, "register"):
         module.register(app)
     else:

@@ -10,7 +10,10 @@ import typer
 from vswitchctl.cli.common.output import print_document
 
 COMPLETION_VARIABLE = "_VSWITCHCTL_COMPLETE"
-"""The environment variable that the shell script sets to request completions. Typer determines the name."""
+"""The environment variable through which the shell asks vswitchctl for tab completions.
+
+The Typer library dictates the variable's name.
+"""
 
 BASH = """\
 _vswitchctl_completion() {
@@ -55,9 +58,10 @@ def completion(
 
 
 def prepare() -> None:
-    """Register Typer's completion classes.
+    """Enable the Typer library's support for shell completion.
 
-    Typer registers the classes automatically only if a program uses Typer's built-in completion options.
+    Typer does this automatically only for programs that use its built-in completion options. vswitchctl has
+    its own `completion` command instead.
     """
     from typer.completion import get_completion_inspect_parameters
 

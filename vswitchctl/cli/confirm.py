@@ -57,7 +57,10 @@ def _confirm_change(client: Client, name: str) -> GenerationView:
 
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:
-    """Print the deadline for confirming a change. On a terminal, let the user confirm by pressing Enter."""
+    """Ask the user to confirm a topology change before the daemon automatically rolls it back.
+
+    Print the deadline. On a terminal, the user can confirm by pressing Enter.
+    """
     name, number = operation.topology, operation.generation
     terminal = console(err=True)
     view = _fetch_topology_if_current(client, operation)
@@ -87,7 +90,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
         print_text(f"{name}: generation {_confirm_change(client, name).generation} is confirmed")
         return
     view = _fetch_topology_if_current(client, operation)
-    if view is not None and view.confirm_by is None:  # Another session has confirmed the change.
+    if view is not None and view.confirm_by is None:  # The change was confirmed from another terminal.
         print_text(f"{name}: generation {number} is confirmed")
         return
     terminal.print(
@@ -98,7 +101,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
 
 
 def _fetch_topology_if_current(client: Client, operation: OperationView) -> TopologyView | None:
-    """Fetch a topology, or return None if it was changed or deleted after the given operation."""
+    """Fetch the topology that was just applied. Return None if it has since been edited or deleted."""
     try:
         view = client.topology(operation.topology).view
     except NotFound:

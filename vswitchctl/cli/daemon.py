@@ -48,7 +48,7 @@ def run(
     from vswitchctl.daemon.switch import open_switch
 
     with open_switch(settings) as switch:
-        from vswitchctl.daemon import main  # To save time, this import runs while the switch dumps its flows.
+        from vswitchctl.daemon import main  # Load the daemon's code while the switch is dumping its flows.
 
         gc.freeze()
         gc.enable()

@@ -1,4 +1,4 @@
-"""The `db` commands, which cluster, back up, compact and upgrade the database of topologies."""
+"""The `db` commands, which manage the topology database: clustering, backups, compaction and upgrades."""
 
 from __future__ import annotations
 

@@ -30,7 +30,10 @@ The script ignores other exit codes, so that a broken installation can still be 
 
 
 def main(version: str) -> int:
-    """Report the topology settings that the older release `version` lacks, and return the exit code."""
+    """Check that an older release supports all stored topologies, and return the exit code.
+
+    `version` is the release to downgrade to. Unsupported topology settings are printed as errors.
+    """
     try:
         config_file.load(os.environ)
         settings = Settings()

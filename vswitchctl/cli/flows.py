@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
-"""The cap on the number N in the note 'the output omits N more flows'.
+"""The maximum number of omitted flows to count when `--limit` shortens the output.
 
-Counting all flows that `--limit` omits would be slow on a large switch.
+The command reports how many flows it omitted, but counting them all would be slow on a large switch.
 """
 
 

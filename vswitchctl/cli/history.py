@@ -145,7 +145,7 @@ def rollback(
         operation = client.rollback(name, number, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # Print the faults last, even if stdout and stderr go to the same file.
+            sys.stdout.flush()  # Keep the warnings last if stdout and stderr go to the same file.
             print_faults(client, name)
 
 

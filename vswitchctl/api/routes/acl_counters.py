@@ -14,7 +14,7 @@ from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 MAX_LOG_WAIT = 5.0
 """The maximum number of seconds that a long-polling request waits for a new ACL log line.
 
-This value also limits how long a thread keeps waiting after its client has disconnected.
+Each waiting request occupies a thread. If the client disconnects, the thread is freed within this time.
 """
 
 After = Annotated[

@@ -1,4 +1,4 @@
-"""The API route that diagnoses faults that would stop a host's networks from working."""
+"""The API route for `vswitchctl doctor`, which checks a host for network configuration problems."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
         stored_hosts = peers.known()
         replies = peers.ask_all(PeerRequest(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
     except VswitchctlError:
-        # The list of hosts could not be read from the database, which a separate check reports.
+        # Skip comparing the hosts if the database is unreadable. A separate check reports database errors.
         return ()
     views = (*own_views(host, stored_hosts), *read_others(stored_hosts, replies))
     return tuple(hosts.findings(views, requested_at, time.time()))

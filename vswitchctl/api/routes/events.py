@@ -28,7 +28,7 @@ The heartbeat lets the client and the server detect a lost connection.
 MAX_SUBSCRIBERS = 1000
 """The maximum number of clients that may follow the event stream at the same time.
 
-Each client needs one task, which holds a sequence number and at most one batch of events.
+Each client costs the daemon one asyncio task and the memory for at most one batch of events.
 """
 
 MAX_LATEST_EVENTS, MAX_EVENT_AGE = 1000, 366 * 86400
@@ -157,7 +157,7 @@ async def events(
     host: HostDep,
     chosen: Annotated[EventFilter, Depends(_filter)],
     start: Annotated[int, Depends(_resume_position)],
-    format: Annotated[  # The name `format` shadows a builtin, but clients use it as the query parameter.
+    format: Annotated[  # This name shadows a Python builtin, but it must match `?format=` in the URL.
         Format,
         Query(
             description=(
@@ -212,9 +212,10 @@ class _EventNotifier:
 
     @property
     def next(self) -> asyncio.Event:
-        """Return an `asyncio.Event` that is set when the daemon's event log gets its next entry.
+        """Return an `asyncio.Event` for waiting until the daemon's event log gets a new entry.
 
-        Read this property before reading the log, so that no entry is missed.
+        Get the `asyncio.Event` first and read the log afterwards. Otherwise an entry that arrives between the
+        two steps would not end the wait.
         """
         return self._next
 
@@ -222,10 +223,10 @@ class _EventNotifier:
         self._end()
 
     def _wake(self) -> None:
-        """Schedule a wake-up of the event streams. Any thread may call this method."""
+        """Notify the open HTTP event streams of a new event. Any thread may call this method."""
         if not self._wake_pending:
             self._wake_pending = True
-            # RuntimeError means that the event loop is closed, so there are no streams to wake.
+            # Ignore the RuntimeError from a closed asyncio loop, because no clients are left to notify.
             with contextlib.suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._wake_streams)
 
@@ -236,9 +237,9 @@ class _EventNotifier:
 
 
 class Bells:
-    """Lets all HTTP event streams in an asyncio loop share one subscription to the event log.
+    """A single subscription to the daemon's event log, shared by all HTTP event streams.
 
-    The subscription exists only while at least one stream is open.
+    The streams must run in the same asyncio loop. The subscription ends when the last stream closes.
     """
 
     def __init__(self) -> None:

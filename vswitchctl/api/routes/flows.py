@@ -27,7 +27,7 @@ router = noun_router("flows", "/flows")
 MAX_RATE_WINDOW = 60.0
 
 MAX_FLOW_LIMIT = 2**31
-"""The maximum value of the `limit` parameter. No switch has this many flows."""
+"""The largest number of flows that a client may request with `?limit=`. No real switch reaches it."""
 
 Format = Literal["json", "ndjson", "ofctl"]
 
@@ -39,7 +39,7 @@ MEDIA_TYPES: dict[Format, str] = {
 
 
 FlowParameters = tuple[FlowQuery, FlowSort | None, Cursor | None]
-"""The parsed parameters of a flow request: the query, the requested sort order and the cursor."""
+"""The parameters of a request to list OpenFlow flows: filters, sort order and pagination cursor."""
 
 
 async def _query(
@@ -203,7 +203,7 @@ async def flows(
             )
         ),
     ] = None,
-    format: Annotated[  # The name `format` shadows a builtin, but clients use it as the query parameter.
+    format: Annotated[  # This name shadows a Python builtin, but it must match `?format=` in the URL.
         Format | None,
         Query(
             description=(

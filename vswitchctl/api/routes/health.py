@@ -81,7 +81,7 @@ def _site_status(host: Host, peers: Peers, all_hosts: bool) -> StatusView:
     else:
         intent = {name: stored for name, stored in intent.items() if stored.concerns(host.name)}
 
-    # Do not diagnose a host if the host or its switch is down, because the checks would only time out slowly.
+    # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
     stopped = {view.host for view in health if view.kind in ("host", "switch") and view.health is Health.DOWN}
     findings = _diagnose(host, peers, stored_hosts, {host.name, *peer_names} - stopped)
     parts = [*host.inventory.parts(), *_parse_successful_replies(part_replies, PartView)] if intent else []
@@ -142,9 +142,9 @@ def _query_peers(
 
 
 def _parse_successful_replies(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
-    """Parse the lists that remote hosts returned, and yield their items.
+    """Yield the objects in the API replies of remote hosts.
 
-    Failed requests are ignored, because the health check already reports hosts that do not reply.
+    Skip failed requests, because the health check already reports unreachable hosts.
     """
     for reply in replies.values():
         with suppress(VswitchctlError):

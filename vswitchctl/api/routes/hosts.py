@@ -88,9 +88,9 @@ def own_views(host: Host, known: StoredHosts) -> list[HostView]:
 
 
 def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
-    """Mark hosts as failed if they do not all use the same database cluster (split brain).
+    """Report hosts as failed if they use different database clusters (split brain).
 
-    The failed status overrides the status that each host reports for itself.
+    This applies even to a host that considers itself healthy.
     """
     hosts_by_database = group_hosts_by_cluster({view.name: (view.database, view.address) for view in views})
     for view in views:

@@ -72,7 +72,7 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 @access(tenants=True)
 def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    # Do not rename `scope` to `tenant`, because that name would disable the API's `?tenant=` filter.
+    # Do not name a parameter of this function `tenant`: it would disable the automatic `?tenant=` filter.
     if scope:
         return scope.routers(everywhere=everywhere)
     return host.inventory.list_with_status(router_views, everywhere=everywhere)
@@ -152,7 +152,10 @@ SECTION_TYPES: Final[dict[str, tuple[str, Any]]] = {
     "acls": ("ACL", tuple[Rule, ...]),
     "routers": ("router", Router),
 }
-"""Maps a section of the topology file, such as `acls`, to its noun for messages and its data type."""
+"""The display name and the Python type of the objects in each section of a topology file.
+
+For example, messages call an object in the `qos` section a 'QoS profile'.
+"""
 
 
 def _add_route(section: str, noun: str, model: Any) -> None:

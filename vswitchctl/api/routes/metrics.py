@@ -1,4 +1,4 @@
-"""API routes for Prometheus metrics and for the busiest ports, rules, tenants or bridges."""
+"""API routes that export Prometheus metrics and list the top talkers, such as the busiest switch ports."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class _HostCollector:
         self._host = host
 
     def describe(self) -> list[Metric]:
-        """Return no metrics, so that registering this collector does not query the switch."""
+        """Return an empty list, to avoid querying the switch when this collector is registered.
+
+        The Prometheus client library calls this method during registration.
+        """
         return []
 
     def collect(self) -> list[Metric]:

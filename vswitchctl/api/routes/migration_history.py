@@ -1,4 +1,4 @@
-"""API routes for the history of VM migrations, with their timing and transferred connections."""
+"""API routes that report past VM migrations, including their timing and the copied conntrack entries."""
 
 from __future__ import annotations
 

@@ -23,8 +23,7 @@ from vswitchctl.planning.cluster_progress import ClusterOperations
 HEARTBEAT_INTERVAL = 5.0
 """The number of idle seconds after which a progress stream repeats its last line as a heartbeat.
 
-The heartbeat lets the client and the server detect a lost connection. The interval also limits how long a
-thread keeps waiting after its client has disconnected.
+The heartbeat lets both sides detect a lost connection. The server can then free the stream's thread.
 """
 
 UNCOMPRESSED_HEADERS = {"Content-Encoding": "identity"}
@@ -109,14 +108,14 @@ async def wait_for_end(
 async def _wait_for_local_end(
     operations: ClusterOperations, operation_id: str, seconds: float
 ) -> OperationView:
-    """Wait asynchronously for the end of an operation that runs only on this host.
+    """Wait asynchronously until a topology change that affects only this host has finished.
 
-    No thread is used, because a waiting thread would wake up at each step and slow the operation down.
+    Waiting in a thread would slow the change down, because every progress update would wake the thread.
     """
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
     def wake() -> None:
-        with suppress(RuntimeError):  # RuntimeError means that the event loop is already closed.
+        with suppress(RuntimeError):  # If the asyncio loop is closed, no request is left to wake.
             loop.call_soon_threadsafe(ended.set)
 
     with operations.at_end(operation_id, wake), suppress(TimeoutError):
@@ -126,9 +125,9 @@ async def _wait_for_local_end(
 
 
 def _block_until_end(host: Host, seen: OperationView, timeout: float) -> OperationView:
-    """Block until an operation ends or the timeout expires, and return the state of the operation.
+    """Block until a topology change finishes or the timeout expires, and return the change's state.
 
-    The whole wait runs in one thread, so that the steps of the operation do not wake the event loop.
+    This function runs in a worker thread, so that progress updates do not wake the asyncio loop.
     """
     deadline = time.monotonic() + timeout
     while seen.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:

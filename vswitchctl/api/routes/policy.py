@@ -80,10 +80,10 @@ async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
 
 
 def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
-    """Parse a list such as '31,32,35', which gives the line of each ACL rule in the topology file.
+    """Parse the line numbers of an ACL's rules in the topology file, such as '31,32,35'.
 
-    Raise UserError unless the list has one number per rule and `source` names the file. An empty list is
-    always accepted.
+    Line numbers are optional. If they are given, each rule needs one, and `source` must name the file. Raise
+    UserError if either condition is not met.
     """
     lines = tuple(map(int, text.split(","))) if text else ()
     if lines and len(lines) != rules:
@@ -114,7 +114,10 @@ async def _apply_policy_change(write: Write, topology: str, change: PolicyChange
 
 
 def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> OperationView:
-    """Create an ACL or a group. If it already exists, raise Outdated (HTTP status 412)."""
+    """Create an ACL, or a group of endpoints or addresses for use in ACL rules.
+
+    If the name is already in use, raise Outdated (HTTP status 412).
+    """
     host = write.host
     while True:
         stored = host.inventory.stored(topology)
@@ -129,4 +132,4 @@ def _create_policy_object(write: Write, topology: str, change: PolicyChange) -> 
         except Outdated:
             if expected != stored.generation:
                 raise
-            # Retry after a concurrent change to the topology, which may have affected an unrelated object.
+            # Another request changed the topology in the meantime, so read the topology again and retry.

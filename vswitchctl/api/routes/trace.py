@@ -150,13 +150,13 @@ async def live(
 
 
 def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
-    """Start watching for dropped packets on every host that may drop the requested traffic.
+    """Start watching for dropped packets on all hosts that the user's query concerns.
 
     Return one merged stream of dropped packets, and an error message for each host that cannot be watched.
     """
     peers = peers_of(request)
     watched_peers: list[str] = []
-    # If the database with the list of hosts is unreachable, watch for drops only on the local host.
+    # If the database is unreachable, watch for dropped packets only on the local host.
     with suppress(Unreachable):
         peer_names = set() if is_of_one(request) else peers.known().keys() - {peers.host}
         watched_peers = hosts_to_watch(host.store.read(), query, peer_names) if peer_names else []

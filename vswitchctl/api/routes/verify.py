@@ -74,7 +74,7 @@ async def verify(
     limit: Annotated[
         int, Query(ge=1, description="The maximum number of packets to verify individually.")
     ] = DEFAULT_TRACE_LIMIT,
-    # The name `format` shadows a builtin, but clients use it as the query parameter.
+    # The name `format` shadows a Python builtin, but it must match `?format=` in the URL.
     format: Annotated[Literal["json", "ndjson"], Query()] = "json",
 ) -> StreamingResponse | VerifyView:
     """Compute the reachability matrix of a topology, and verify it with traces of the installed flows.

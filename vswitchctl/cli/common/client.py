@@ -50,8 +50,8 @@ def quote_name(name: str) -> str:
 class Client(Transport):
     """The REST API client that the CLI commands use to talk to the daemon.
 
-    Shared requests and multi-step requests have their own methods here. Commands send simple requests with
-    the generic methods of the base class `Transport`.
+    A request has its own method here if several commands use it or if it takes several steps. For all other
+    requests, use the generic methods of the base class `Transport`.
     """
 
     def __init__(
@@ -64,8 +64,8 @@ class Client(Transport):
     ) -> None:
         """Create an API client for a local or remote daemon.
 
-        Set `validate` to false to avoid the slow import of pydantic. Progress reports, plans and faults are
-        then plain JSON objects, which lack the methods of the pydantic models.
+        Set `validate` to false to avoid the slow import of pydantic. The methods that `vswitchctl apply` uses
+        then return plain JSON objects instead of pydantic models.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -106,11 +106,11 @@ class Client(Transport):
         wait: float | None = None,
         confirm: int | None = None,
     ) -> OperationView:
-        """Ask the daemon to apply a topology, and return the state of the resulting operation.
+        """Ask the daemon to apply a topology, and return the daemon's progress report.
 
-        - `name` is the topology's name. It is needed only if `document` is an unparsed YAML file.
-        - `wait` is the maximum number of seconds to wait for the operation to finish.
-        - `confirm` is the number of seconds after which the daemon rolls back an unconfirmed change.
+        - `name` is the topology's name. It is needed only if the topology is sent as raw YAML.
+        - `wait` is the maximum number of seconds to wait for the result.
+        - `confirm` is the number of seconds that the user has to confirm the change before it is rolled back.
         """
         name = name if isinstance(document, YamlFile) else document.topology.name
         path = f"/topologies/{quote_name(name)}"
@@ -119,10 +119,10 @@ class Client(Transport):
     def _write(
         self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
     ) -> OperationView:
-        """Send a request that changes a topology, and wait at most `wait` seconds for the result.
+        """Send a request that changes a topology, and wait for the result.
 
-        The API limits how long one request may wait. To wait longer, this method reads the progress stream of
-        the change. Raise ApplyError if the change fails.
+        `wait` is the timeout in seconds. If it exceeds the API's limit for one request, a second request
+        follows the progress for the remaining time. Raise ApplyError if the change fails.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
@@ -192,9 +192,9 @@ class Client(Transport):
         expected_generation: int | None = None,
         wait: float | None = None,
     ) -> OperationView:
-        """Add or replace a node and its links. If `document` is None, remove the node.
+        """Add, replace or remove a node of a topology, together with the node's links.
 
-        `wait` is the maximum number of seconds to wait for the operation to finish.
+        `document` is the node's new definition, or None to remove the node. `wait` is the timeout in seconds.
         """
         path = f"/topologies/{quote_name(topology)}/nodes/{quote_name(name)}"
         query: dict[str, Any] = {"expected": expected_generation}
@@ -244,9 +244,9 @@ class Client(Transport):
         return self._write("POST", path, None, None, expected=expected_generation, generation=generation)
 
     def events(self, operation_id: str, seconds: float) -> Iterator[OperationView]:
-        """Yield each new state of an operation, until the operation ends or `seconds` have passed.
+        """Yield progress reports of a topology change until it finishes or the timeout expires.
 
-        Raise Unreachable if the daemon closes the connection earlier.
+        Raise Unreachable if the daemon closes the connection early.
         """
         deadline = time.monotonic() + seconds
         path = f"/operations/{quote_name(operation_id)}/events"
@@ -334,9 +334,9 @@ class Client(Transport):
         return self.list("/acls", AclRuleView)
 
     def acl_log(self, after: int = 0, wait: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Return the ACL log lines whose number is greater than `after`.
+        """Return the ACL log lines whose sequence number is greater than `after`.
 
-        If there is no such line, the daemon waits up to `wait` seconds (at most 5) for a new line.
+        If there are none, the daemon waits for a new line. `wait` is the timeout in seconds (at most 5).
         """
         from vswitchctl.model.views.acls import AclLogLine
 

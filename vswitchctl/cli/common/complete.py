@@ -34,7 +34,7 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
 
-    # Typer runs no callbacks during completion, so --socket and --url have not been processed yet.
+    # Read --socket and --url here, because Typer does not run their callback during shell completion.
     options, params = invocation(ctx), ctx.find_root().params
     options.url = params.get("url") or None
     options.socket, options.token_file, options.ca_file = (
@@ -46,7 +46,7 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
 
 def _fetch_topologies(client: Client) -> Iterator[Document]:
     """Yield every stored topology as JSON data."""
-    # Every host stores all topologies, so the daemon does not need to query other hosts.
+    # Query only the daemon's own host ("."), because every host stores all topologies.
     for view in client.get_json("/topologies", host="."):
         yield client.get_json(f"/topologies/{quote(view['name'], safe='')}", host=".")["document"]
 
@@ -61,8 +61,8 @@ def completing(
 ) -> Completer:
     """Create a shell completion callback that suggests names fetched from the daemon.
 
-    `documents` fetches JSON documents, by default the topologies. `names` extracts the suggestions from each
-    document.
+    The function `documents` fetches JSON objects from the daemon. By default, it fetches the topologies. The
+    function `names` returns the names to suggest from one object, such as a topology's network names.
     """
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -78,8 +78,8 @@ def completing(
                     matches.update(name for name in names(document) if name.startswith(incomplete))
 
         with contextlib.suppress(*failures):
-            # Run the requests in a thread, so that one timeout covers the DNS lookup and all requests.
-            # The timeout starts after the Python imports, which can take seconds on a busy host.
+            # Query the daemon in a thread, so that one timeout covers the DNS lookup and all requests.
+            # Python imports can take seconds on a busy host, so they run before the request timeout starts.
             thread = Thread(target=ask, args=(daemon.enter_context(_open_client(ctx)),), daemon=True)
             thread.start()
             thread.join(SECONDS)

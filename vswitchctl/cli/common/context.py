@@ -119,10 +119,10 @@ def client(ctx: typer.Context, host: str | None = None) -> Client:
 
 
 def apply_client(ctx: typer.Context) -> Client:
-    """Return a fast-starting client for a command that changes a topology.
+    """Return an API client that starts quickly, for commands that change a topology.
 
-    Importing pydantic takes longer than applying a small change. The client therefore skips validating the
-    local daemon's replies, unless a setting or an option needs pydantic.
+    Importing pydantic takes longer than applying a small change. If possible, the client therefore reads the
+    local daemon's replies without pydantic.
     """
     from vswitchctl.cli.common.client import Client
 
@@ -134,13 +134,17 @@ FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
-"""The settings that accept any text, so the CLI need not import pydantic to validate them."""
+"""The names of the settings for which any string is valid.
+
+If only these settings are set, the CLI can skip validation and avoid the slow import of pydantic.
+"""
 
 
 def _socket_without_validation(asked: Invocation) -> Path | None:
-    """Return the path of the local daemon's socket without importing pydantic.
+    """Find the path of the local daemon's socket quickly, without the slow import of pydantic.
 
-    Return None if the settings need validation, if the daemon is remote, or if --json or --host is given.
+    Return None if the command needs pydantic anyway. This is the case with --json, --host, a remote daemon,
+    or a setting that needs validation.
     """
     from vswitchctl import config_file
 

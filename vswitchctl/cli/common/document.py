@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 
 
 MAX_YAML_BYTES = 16 * 2**20
-"""The size in bytes of the largest YAML file that is sent to the daemon unparsed.
+"""The maximum size in bytes of a YAML topology file that the CLI uploads for the daemon to parse.
 
-The value repeats `MAX_BYTES` of topology/loading/marked_data.py, because importing that module is slow.
+The value is a copy of `MAX_BYTES` in topology/loading/marked_data.py, because importing that module is slow.
 """
 
 
@@ -40,11 +40,10 @@ def load_file(file: Path) -> Document:
 def plan_file(
     client: Client, file: Path, *, flows: bool = False, impact: bool = False
 ) -> tuple[TopologyDocument | YamlFile, PlanView]:
-    """Ask the daemon what applying a topology file would change. Return the topology and that plan.
+    """Ask the daemon what a topology file would change. Return the topology and the planned changes.
 
-    Warnings are printed on standard error. A YAML file is sent unparsed, because the daemon knows the
-    previous version and parses only the edits. If the daemon is unreachable or too old, the CLI parses the
-    file, so that the user still sees the file's errors.
+    The daemon normally parses a YAML file, because it can skip the unedited sections. If the daemon is
+    unreachable or too old, the CLI parses the file, so that the user still sees any errors in it.
     """
     if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
         with suppress(OSError):

@@ -36,7 +36,7 @@ class EscapingConsole(Console):
 
 
 def _escape_in_place(text: Text) -> None:
-    """Escape the control characters in a Rich text, and keep each colour on the same characters."""
+    """Escape the control characters in a `rich.text.Text` object, and preserve its colouring."""
     original = text.plain
     escaped = escape_line(original)
     if escaped != original:

@@ -44,7 +44,7 @@ class UnixConnection(HTTPConnection):
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
         # Set SO_SNDTIMEO, so that connect(2) waits if the daemon's accept queue is full.
-        # With Python's settimeout(), a full accept queue would make connect(2) fail immediately.
+        # Avoid Python's settimeout(), which makes connect(2) fail at once if the accept queue is full.
         timeval = struct.pack("ll", max(1, int(self.timeout or 0)), 0)
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)
         try:
@@ -159,10 +159,11 @@ class Connections:
         return None
 
     def _check_framing(self, response: HTTPResponse) -> None:
-        """Detect truncated HTTP headers, which http.client mistakes for a response with an empty body.
+        """Raise ConnectionError if the connection was closed in the middle of the HTTP headers.
 
-        The daemon always sends Content-Length or uses chunked encoding. Only a reverse proxy may mark the end
-        of a body by closing the connection.
+        Python's http.client mistakes this case for a response with an empty body. The daemon always sends
+        Content-Length or Transfer-Encoding, so their absence reveals the truncation. A reverse proxy may omit
+        both headers, so a remote response is accepted if it has a body.
         """
         if response.length is None and not response.chunked:
             with _report_failures_as(ConnectionError):

@@ -19,16 +19,16 @@ The request is repeated because the first attempt may arrive before the migratio
 
 @contextmanager
 def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
-    """Make Ctrl-C abort the running VM migration instead of ending the command at once.
+    """Make Ctrl-C abort the running VM migration instead of exiting the command at once.
 
-    The callback `end` sends the abort request, and a background thread calls it repeatedly. After Ctrl-C, a
-    UserError in the `with` block is re-raised as Aborted. A second Ctrl-C interrupts the command as usual.
+    `end` is the function that asks the daemon to abort. If the migration then fails, Aborted is raised. A
+    second Ctrl-C exits the command as usual.
     """
     finished = threading.Event()
 
     def tell() -> None:
         while not finished.is_set():
-            # The abort request fails if the migration has ended or the daemon has stopped.
+            # Aborting a migration can fail because the migration has already ended or the daemon is down.
             # Ignore a failed abort request, because the main thread reports the outcome of the migration.
             with suppress(VswitchctlError):
                 end()

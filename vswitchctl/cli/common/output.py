@@ -63,7 +63,7 @@ def is_plain(stream: TextIO) -> bool:
 
 
 def print_text(text: str) -> None:
-    """Print one line with control characters escaped. The escaping does not corrupt JSON."""
+    """Print one line with control characters escaped. If the line is JSON, it remains valid JSON."""
     sys.stdout.write(f"{escape_line(text)}\n")
 
 
@@ -77,7 +77,8 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
 def print_document(text: str, *, markup: bool = False) -> None:
     """Print multi-line text, such as JSON, YAML or a help page, and keep its line breaks.
 
-    Set `markup` for XML and Graphviz DOT, so that control characters are escaped in the form `&#13;`.
+    Other control characters are escaped. For XML or Graphviz DOT, pass `markup=True` to get XML-style escapes
+    such as `&#13;`.
     """
     escaped = escape_markup(text) if markup else escape_document(text)
     sys.stdout.write(escaped if escaped.endswith("\n") else escaped + "\n")
@@ -94,7 +95,7 @@ def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict
 
     try:
         text = to_json(value, indent=2).decode()
-    except PydanticSerializationError:  # pydantic cannot write a file name that is not UTF-8.
+    except PydanticSerializationError:  # Use the json module if a file name in the data is not UTF-8.
         from json import dumps
 
         text = dumps(to_jsonable_python(value), indent=2, ensure_ascii=False)

@@ -89,7 +89,7 @@ class Remote:
 def _is_https_origin(url: str) -> bool:
     try:
         parts = urlsplit(url)
-        _ = parts.port  # This property raises ValueError if the port is invalid.
+        _ = parts.port  # Reading `port` raises ValueError if the URL has an invalid port number.
     except ValueError:
         return False
     return parts.scheme == "https" and bool(parts.hostname) and not parts.path.strip("/") and not parts.query

@@ -33,10 +33,9 @@ def is_file(text: str) -> bool:
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
     """Return the topology name for a command-line argument that is either a name or a file path.
 
-    If the argument could be both, it is treated as a name. The daemon is queried only if the argument could
-    be a path. Raise NotFound if the file is missing or its topology is not applied.
-
-    Set `destroyed` to accept a destroyed topology that still has a history.
+    If both a topology and a file match, the topology wins. Raise NotFound if the file is missing or its
+    topology has not been applied. If `destroyed` is true, deleted topologies in the version history count
+    too.
     """
     if not may_be_file(text):
         return text
@@ -62,7 +61,7 @@ def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
 
 
 def applied_names(client: Client) -> list[str]:
-    """Return the names of the applied topologies. The request does not wait for other hosts."""
+    """Fetch the names of the applied topologies. The daemon replies without querying other hosts."""
     from vswitchctl.model.views.inventory import TopologyView
 
     return [view.name for view in client.list("/topologies", TopologyView, host=".")]
@@ -89,7 +88,7 @@ def name_in_file(file: Path) -> str:
         return load_file(file).require().name
     content = read_text(file, source, FORMATS)
     if content is None:
-        # Loading the unreadable file raises an error that explains the cause to the user.
+        # The file could not be read. Call the topology loader to raise an error that explains why.
         return load_file(file).require().name
     text, file_format = content
     name = None if file_format == "graphml" else _declared_name(text, file_format == "json")
@@ -106,7 +105,7 @@ def name_in_file(file: Path) -> str:
 
 
 def _declared_name(text: str, is_json: bool) -> str | None:
-    """Return the value of the top-level key `name`, or None if the key is missing or repeated."""
+    """Return the `name` value of a topology file, or None if that key is missing or repeated."""
     from vswitchctl.topology.formats.json_source import read_json
     from vswitchctl.topology.formats.yaml_source import read_yaml
 

@@ -1,6 +1,6 @@
-"""The base class of the API client: it encodes and retries requests, parses replies and explains failures.
+"""The base class of the API client: it sends and retries requests, parses replies and explains failures.
 
-The functions import pydantic only when they need it, because a successful `apply` runs without pydantic.
+Importing pydantic is slow, so it is imported on demand. A successful `vswitchctl apply` does not need it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ API_PREFIX: Final = "/api/v1"
 REPLY_TIMEOUT: Final = scaled(60.0)
 """The number of seconds to wait for data from the daemon.
 
-An idle stream does not time out, because the daemon repeats the last line every 5 seconds.
+An idle progress stream does not time out, because the daemon sends a heartbeat every 5 seconds.
 """
 
 RETRY_TIMEOUT: Final = 60.0
@@ -67,10 +67,10 @@ class Transport:
     def __init__(
         self, daemon: Path | Remote, host: str | None = None, missing: dict[str, str] | None = None
     ) -> None:
-        """Prepare to send requests to a Unix socket or to a remote daemon.
+        """Prepare to send requests to a local or remote daemon.
 
-        If `host` is given, the daemon forwards the requests to that host. The dictionary `missing` collects
-        an error message for each host that the daemon could not reach.
+        If `host` is given, the daemon forwards the requests to that host. To learn which hosts the daemon
+        could not reach, pass a dictionary as `missing`. It receives one error message per unreachable host.
         """
         self._daemon = daemon
         self._missing = missing
@@ -113,7 +113,10 @@ class Transport:
             raise self._disconnect_error() from error
 
     def _check_response(self, response: Response) -> None:
-        """Record the hosts that the daemon could not reach. If the response is an error, raise that error."""
+        """Raise an exception if the daemon's reply is an HTTP error.
+
+        If the reply lists unreachable hosts, record them so that the CLI can report them later.
+        """
         if self._missing is not None:
             from vswitchctl.cluster.api_errors import unreachable_hosts
 
@@ -132,8 +135,8 @@ class Transport:
     ) -> bytes:
         """Send an HTTP request, and return the body of the reply.
 
-        `query['expected']` can give the version number that the topology must have. That number is sent as an
-        HTTP precondition, such as If-Match, and not in the URL.
+        To guard against concurrent edits, set `query['expected']` to the topology's version number. The
+        number is sent in a precondition header, such as If-Match.
         """
         parameters = {name: value for name, value in query.items() if value is not None}
         headers = _precondition_headers(parameters.pop("expected", None))
@@ -187,7 +190,7 @@ class Transport:
     def _parse(self, content: bytes | str, kind: type[V]) -> V:
         """Parse a JSON reply with the given pydantic model.
 
-        If the JSON is an error report, as the last line of a stream can be, raise the reported error.
+        A streamed reply can end with an error report instead of data. In that case, raise the reported error.
         """
         from pydantic import ValidationError
 
