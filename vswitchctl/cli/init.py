@@ -188,16 +188,16 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
         with Client(daemon) as client:
             return {host.name: _parse_host_ip(host.address) for host in client.hosts()}
     except VswitchctlError as error:
-        # Do not warn if the local daemon is not running, which is normal during the first setup.
+        # A stopped local daemon is normal during the first setup, so it needs no warning.
         if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
             warning_line(f"cannot list the hosts of the cluster: {error.message}")
         return {}
 
 
 def _parse_host_ip(endpoint: str) -> str:
-    """Return the IP address in a host's ADDRESS:PORT.
+    """Extract the IP address from ADDRESS:PORT, so that `init` can propose it as a tunnel address.
 
-    The result is empty if ADDRESS is a DNS name, a loopback address or the unspecified address.
+    Return an empty string if ADDRESS is a DNS name, a loopback address, 0.0.0.0 or `::`.
     """
     with suppress(ValueError):
         address = ip_address(urlsplit(f"//{endpoint}").hostname or "")

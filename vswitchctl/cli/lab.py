@@ -106,7 +106,7 @@ def _require_root() -> None:
 
 
 def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report) -> None:
-    """Apply the topology through the first host's daemon, and wait until all hosts are in sync.
+    """Apply a topology to the lab, and wait until all emulated hosts are in sync.
 
     Raise ApplyError if the operation fails or times out.
     """

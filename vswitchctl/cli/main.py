@@ -27,9 +27,10 @@ Most objects come from imports and never become garbage, so frequent collections
 """
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
-"""The base class of command-line errors, ClickException.
+"""Click's exception class for command-line errors (ClickException).
 
-Newer Typer versions bundle Click and do not export this class, so it is looked up through a subclass.
+Newer Typer versions bundle Click but do not export ClickException. The code therefore finds it among the base
+classes of `typer.BadParameter`.
 """
 
 app = typer.Typer(
@@ -41,8 +42,7 @@ app = typer.Typer(
         "checkout."
     ),
     no_args_is_help=False,
-    # Disable Typer's shell completion.
-    # The command `vswitchctl completion` provides shell completion that supports colons in names.
+    # Disable Typer's shell completion, because vswitchctl has its own, which supports colons in names.
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,

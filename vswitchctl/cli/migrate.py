@@ -22,10 +22,9 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """The VM resources, such as local disks, that the option `--leave` lets a migration leave behind.
+    """The choices of `--leave`: VM resources that may stay on the source host after a migration.
 
-    The values are copied from `model.views.vms.Belonging`, because importing that module would slow down
-    `--help`.
+    This enum duplicates `model.views.vms.Belonging`, because importing that module would slow down `--help`.
     """
 
     TPM = "tpm"

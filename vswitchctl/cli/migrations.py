@@ -37,9 +37,9 @@ STEP_LABELS = {
 """The readable label of each migration step, for the text output. The JSON output does not use the labels."""
 
 TIMELINE_WIDTH = 28
-"""The width, in characters, of the bar chart that shows how long each migration step took.
+"""The width of a migration's timeline chart in characters, chosen to fit an 80-column terminal.
 
-The chart ends when the VM runs on the destination host. At this width, the output fits in 80 columns.
+The timeline ends at the moment when the VM resumes on the destination host.
 """
 
 
@@ -83,10 +83,9 @@ def migrations(
 
 
 def _vm_name(view: MigrationView) -> str:
-    """Return the name of the migrated VM.
+    """Return a readable name for a migrated VM.
 
-    If the VM joined a network through libvirt, the migration record identifies the VM by its UUID. In that
-    case, return the name that the VM has in the topology.
+    Some migration records identify the VM by its UUID. For those records, use the VM's name in the topology.
     """
     return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
 

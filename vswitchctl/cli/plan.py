@@ -35,9 +35,9 @@ EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
 
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
-"""The kinds of objects that connect a topology to external systems.
+"""The kinds of objects that connect a topology to external networks.
 
-If one of these objects changes, `plan` warns that it does not list the effects on external traffic.
+`plan` does not list the effects on external traffic, so it prints a warning if one of these objects changes.
 """
 
 VerboseOption = Annotated[
@@ -84,10 +84,9 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
 
 
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
-    """Print a plan on standard output, or on standard error if `err` is true.
+    """Print the planned changes on standard output, or on standard error if `err` is true.
 
-    `document` is the parsed topology file, if there is one. It is used to avoid repeating the file's
-    warnings. The Rich library is imported only if the output goes to a terminal or contains a table.
+    Pass the parsed topology file as `document`, so that the file's warnings are not printed twice.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):
@@ -170,7 +169,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # Older releases of the daemon do not report which names in the topology match no VM.
+    # The field `unmatched_vms` is missing from the replies of older daemons.
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
@@ -196,7 +195,7 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hints = [] if verbose else ["Add --verbose for details."]
-    # Reordering routes or NAT entries changes their flows, because flow cookies encode the list position.
+    # Flows also change if the user only reorders routes or NAT entries, because cookies encode the order.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
     else:

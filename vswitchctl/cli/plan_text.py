@@ -1,7 +1,7 @@
 """Format the output of `plan`: the networks, nodes and other objects to add, change or remove.
 
-The `apply` command uses this module without importing pydantic. The functions must therefore use only the
-plain JSON fields of the daemon's reply, and no methods of the pydantic models.
+Do not call methods of pydantic models in this module. The `apply` command avoids importing pydantic, so it
+passes in plain JSON data.
 """
 
 from __future__ import annotations
@@ -117,7 +117,10 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
-    """Yield a note for each VM name in the topology that matches no VM yet. List likely typos first."""
+    """Yield a note for each VM that the topology mentions but that does not exist yet.
+
+    Names that look like typos come first.
+    """
     ordered = sorted(names, key=lambda name: name.suggestion is None)
     for name in ordered if verbose else ordered[:MAX_LINES]:
         places = ", ".join(dict.fromkeys(use.source or use.entity for use in name.used_by))
@@ -140,7 +143,7 @@ def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterato
 
 
 def action_counts(actions: Iterable[str]) -> str:
-    """Return a text such as '3 to add, 1 to change, 0 to remove'."""
+    """Summarize the planned changes as a text such as '3 to add, 1 to change, 0 to remove'."""
     counts = Counter(actions)
     return ", ".join(f"{counts[action]} to {action}" for action in MARKS)
 

@@ -10,18 +10,16 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<text>.*)", re.DOTALL)
-"""Matches a warning that a host reports when it validates a topology.
+"""Matches a host's warning about a topology, such as 'hv1: topology: warning: TEXT'.
 
-The warning may begin with the host's name. It contains no file name or line number, because the host does not
-have the topology file.
+The warning has no file name or line number, because the host does not have the topology file.
 """
 
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
-    """Return the warnings of a plan that have not been printed yet, without duplicates.
+    """Return a plan's warnings, except duplicates and warnings that the user has already seen.
 
-    `document` is the parsed topology file. Its validation warnings are omitted, because `plan_file` has
-    already printed them with their line numbers.
+    The warnings about the topology file (`document`) were already printed when the file was validated.
     """
     matches = [_VALIDATION_WARNING.fullmatch(warning) for warning in view.warnings]
     printed = _printed_warnings(view, document) if any(matches) else ()
@@ -35,7 +33,7 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
     topology = getattr(document, "topology", None)
-    # The CLI has no parsed topology if the daemon parsed the file, or if the command used no file.
+    # If the CLI did not parse a topology file itself, use the validation warnings from the daemon.
     if topology is None:
         return view.findings
     from vswitchctl.topology.validate import validate_submitted
@@ -46,8 +44,8 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
 def _was_printed(text: str, printed: Sequence[str]) -> bool:
     """Return whether a warning has already been printed.
 
-    Each warning begins with the path of a YAML key. The comparison ignores that path, because the path can
-    change when the file's shorthand syntax is expanded.
+    A warning has the form 'YAML_PATH: MESSAGE'. Only the messages are compared, because expanding the file's
+    shorthand syntax can change the path.
     """
     message = text.partition(": ")[2] or text
     return any(warning.endswith(message) for warning in printed)

@@ -82,7 +82,7 @@ def _overview(view: StatusView) -> Iterator[str]:
 
 
 def _count_text(count: PartCount) -> str:
-    """Return a text such as '2 working, 1 faulty'."""
+    """Summarize the health of one kind of component as a text such as '2 working, 1 faulty'."""
     numbers = {word: getattr(count, word) for word in ("working", "faulty", "inactive", "unchecked")}
     return ", ".join(f"{number} {word}" for word, number in numbers.items() if number)
 

@@ -67,13 +67,13 @@ def leave_cluster(settings: Settings) -> None:
         if Departure(settings).leave():
             print_lines(["This host has left the database cluster."])
     except VswitchctlError as error:
-        # The package's postrm script explains how to remove this host from the cluster manually.
-        # The instructions are in postrm because they must appear even if Python is missing.
+        # Only warn here, because the package's postrm script explains how to leave the cluster manually.
+        # The postrm script can print its advice even if Python is no longer installed.
         warning_line(f"cannot leave the database cluster: {error.message}")
 
 
 def delete_networks(settings: Settings) -> None:
-    # Import `cleanup` only here, because the import is slow and an ordinary package removal does not need it.
+    # Import `cleanup` only when it is needed, because the import is slow.
     from vswitchctl.daemon import cleanup
 
     if failures := cleanup.delete_networks(settings):
@@ -81,15 +81,18 @@ def delete_networks(settings: Settings) -> None:
 
 
 def return_addresses(settings: Settings) -> None:
-    """Delete the networks if the removal of Open vSwitch would otherwise disconnect the host."""
+    """Move the host's IP addresses back to their NICs before Open vSwitch is uninstalled.
+
+    Addresses on an Open vSwitch port would stop working. To move them, this step deletes the virtual
+    networks.
+    """
     if devices := moved_devices():
         warning_line(
             "Open vSwitch is being removed too, so vswitchctl deletes its devices and moves this host's "
             f"addresses back to {', '.join(devices)}. The topologies remain in the database."
         )
-        # Keep the saved list of NICs that the host shares with Open vSwitch.
-        # The boot service uses the saved list to create an internal port for each shared NIC.
-        # The host's network configuration may still refer to the internal port of a shared NIC.
+        # Preserve the record of which NICs the host shares with Open vSwitch.
+        # The host's network configuration may still need an internal port for each shared NIC at boot.
         records = BootRecords(settings.state_dir, settings.run_dir).shared
         shared_nics = records.read()
         try:
@@ -122,7 +125,7 @@ STEPS: dict[str, Callable[[Settings], None]] = {
 
 
 def _read_settings() -> Settings:
-    """Return the host's settings. A mistake in the configuration file must not prevent the removal."""
+    """Read the host's settings. Ignore invalid settings, so that they cannot block the uninstall."""
     try:
         config_file.load(os.environ)
     except UserError as error:

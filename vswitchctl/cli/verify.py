@@ -120,10 +120,9 @@ def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
 
 
 def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
-    """Return an error message for each port mirror that uses a port of the topology.
+    """Return an error message for each unmanaged port mirror that uses a port of the topology.
 
-    The details come from the checks of `vswitchctl doctor`, because a packet trace reveals only the mirror's
-    output port.
+    A packet trace shows only a mirror's output port, so the details come from `vswitchctl doctor`.
     """
     from vswitchctl.model.views.doctor import FindingView
 
@@ -141,8 +140,8 @@ def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest)
 
     topology = client.topology(view.topology).document
     matrix = ExpectedMatrix(topology)
-    # Skip VM names of the form NETWORK/DOMAIN, because VMs cannot send or receive probe packets.
-    # Only the daemon can resolve a name of the form NETWORK/DOMAIN.
+    # If --from or --to names a VM, select no endpoints, because VMs cannot be probed.
+    # The CLI cannot look up a VM name such as web/vm1 without the daemon.
     sources, targets = (
         [] if parse_reference(text or "") else select_endpoints(matrix, text)
         for text in (request.source, request.to)

@@ -28,13 +28,12 @@ if TYPE_CHECKING:
 def probe_differences(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> tuple[ProbeView, tuple[DifferenceView, ...]]:
-    """Send probe packets, and return a summary and the differences from the expected reachability.
+    """Test reachability with real packets, and return a summary and the unexpected results.
 
-    The probes are sent from the network namespaces on this host. VMs are skipped, because vswitchctl cannot
-    send or receive probes inside a VM. A namespace on another host receives only the pings that the topology
-    allows.
+    The packets are sent from this host's network namespaces. Namespaces on other hosts are only pinged, and
+    only if the topology allows the ping. VMs are skipped, because vswitchctl cannot run a probe inside a VM.
 
-    Raise UserError if none of the topology's namespaces is on this host, or if the caller is not root.
+    Raise UserError if the topology has no namespace on this host, or if the caller is not root.
     """
     topology = implied.topology
     senders, receivers = (

@@ -141,18 +141,19 @@ def _cell_symbol(
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
-    """Return the indexes of the traffic types that one cell of the reachability matrix summarizes.
+    """Select the traffic types (such as ICMP or TCP 80) to report for one source and destination.
 
-    Non-IP frames count only if no IP packet can be traced between the cell's source and destination.
+    Non-IP traffic is selected only if no IP packet can be traced. The result holds indexes into
+    `view.traffic`.
     """
     traceable = [index for index, why in enumerate(cell.why) if why != ADDRESS]
     return [index for index in traceable if view.traffic[index].version] or traceable
 
 
 def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
-    """Yield lines that explain which traffic is blocked between two endpoint groups, and why.
+    """Yield lines that explain the blocked traffic in the reachability matrix.
 
-    A pair of groups is listed if only some traffic passes, or if ACL rules block all traffic.
+    A source and destination are listed if their traffic is partly blocked, or if ACL rules block all of it.
     """
     for cell in view.cells:
         numbers = _relevant_traffic(view, cell)
@@ -173,7 +174,7 @@ def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
 def _format_traffic(traffic: Sequence[TrafficView], numbers: Sequence[int]) -> str:
     """Format a list of traffic types as a text such as 'icmp, tcp 80 (IPv4)'.
 
-    The IP version is shown only if both IPv4 and IPv6 were checked but the list contains just one of them.
+    The suffix '(IPv4)' means that IPv6 was checked too, but is not in the list.
     """
     versions: dict[str, list[int]] = {}
     for number in numbers:
@@ -231,9 +232,9 @@ def _flow_text(one: DifferenceView) -> str:
 
 
 def isolation_lines(found: Sequence[IsolationView]) -> Iterator[str]:
-    """Yield a line about the isolation of each ordered pair of tenants.
+    """Yield lines that say whether each tenant is isolated from each other tenant.
 
-    If many pairs are proven to be isolated, a single line summarizes those pairs.
+    If many pairs of tenants are isolated, a single line summarizes those pairs.
     """
     isolated = [result for result in found if result.status == "holds"]
     many = len(isolated) > MAX_LINES
@@ -284,7 +285,7 @@ def isolation_line(one: IsolationView) -> str:
 
 
 def protections_line(protections: ProtectionsView) -> str:
-    """Return a line that says how many of the hosts' devices and services are protected from endpoints."""
+    """Return a line that counts the host devices and services that are protected from tenant traffic."""
     good = protections.checked - len(protections.failed)
     return f"host protection: {good} of {protections.checked} devices and services are protected"
 

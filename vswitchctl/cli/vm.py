@@ -81,7 +81,7 @@ def list_vms(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
 
 
 def _read_health(client: Client) -> NicHealth:
-    """Return the health report of each VM interface, keyed by (host, topology, interface path)."""
+    """Fetch the health report of each VM interface, keyed by (host, topology, interface)."""
     from vswitchctl.errors import NotFound
     from vswitchctl.model.views.health import HealthView
 

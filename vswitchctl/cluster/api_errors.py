@@ -55,7 +55,7 @@ class Reply:
     cursor: str | None
 
     def lines(self) -> Iterator[bytes]:
-        """Yield the lines of the reply. Each line is a JSON document."""
+        """Yield the lines of the HTTP response body. Each line is a JSON document."""
         with self.content:
             yield from self.content
 
@@ -119,9 +119,9 @@ def unreachable_hosts(answer: HttpResponse) -> dict[str, str]:
 
 
 def find_cause(error: BaseException | None, kind: type[E]) -> E | None:
-    """Return the first exception of type `kind` in the chain of causes that starts at `error`.
+    """Search an exception and its causes for the first exception of type `kind`.
 
-    An OSError without an errno is skipped.
+    An OSError matches only if it has an errno.
     """
     while error is not None:
         if isinstance(error, kind) and not (isinstance(error, OSError) and error.errno is None):

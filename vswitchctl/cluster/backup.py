@@ -62,7 +62,7 @@ class DatabaseMaintenance:
         previous_content = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
         self.backup(previous_content)
         replace_rows(self._remote, schema, rows)
-        grant_roles(self._remote)  # An older backup may lack the access control roles.
+        grant_roles(self._remote)  # Add the access control roles, which an old backup may lack.
         return previous_content
 
     def compact(self) -> tuple[int, int]:

@@ -25,9 +25,9 @@ class Departure:
         return self._server.clustered
 
     def other_members(self) -> dict[str, bool]:
-        """Return whether each of the cluster's other database servers is running, keyed by address.
+        """Check which database servers are running on the other hosts of the cluster.
 
-        May raise UserError.
+        The result maps each server's address to True if the server is running. May raise UserError.
         """
         addresses = read_member_addresses(self._server.file) if self.is_member else ()
         if len(addresses) < 2:
@@ -51,7 +51,7 @@ class Departure:
         try:
             with lock_directory(self._settings.run_dir):
                 self._server.start()
-            # Wait for the cluster to elect a leader. If the wait times out, Cluster.leave reports why.
+            # Wait for a Raft leader. Ignore a timeout, because leave() below reports the cause.
             self._server.wait(LEAVE_SECONDS, "==", {"connected": True})
             Cluster(self._settings).leave()
         finally:

@@ -1,7 +1,7 @@
 """Check whether the daemon of another host is running, and whether it works.
 
-The two checks differ if a daemon replies with an error. That daemon is not working, so a failover must not
-wait for it. The daemon is still running, so its host must not be removed from the database.
+A daemon that replies with an error is running, but it does not work. A failover must not wait for that
+daemon. However, the daemon's host must not be removed from the database.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ def is_daemon_working(peers: Peers, host: str) -> bool:
 
 
 def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:
-    """Check whether a host's daemon is reachable. Raises NotFound and other permanent errors."""
+    """Check whether a host's daemon replies. A reply with a temporary error counts too.
+
+    Permanent errors, such as NotFound, are raised to the caller.
+    """
     try:
         peers.ask(host, PeerRequest(STATUS_PATH, seconds=timeout))
     except RetryableError as error:

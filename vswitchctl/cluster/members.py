@@ -114,10 +114,10 @@ class Cluster:
             return saved_file if saved_file.exists() else None
 
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
-        """Return the names of this host's topologies that are missing from the cluster at `remotes`.
+        """Return the names of the topologies that exist on this host but not in a remote cluster.
 
-        The cluster is queried through its OVSDB relays, which run only on hosts that use TLS. If no address
-        in `remotes` uses TLS, the result is empty. May raise Unreachable or UserError.
+        `remotes` lists the cluster's database servers. The query needs an OVSDB relay, and relays run only on
+        hosts with TLS. Without TLS, the result is therefore empty. May raise Unreachable or UserError.
         """
         relays = [
             str(address._replace(port=self._settings.intent_port))
@@ -158,8 +158,8 @@ class Cluster:
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
             if not self._server.wait(LEAVE_SECONDS, "=="):
-                # Restart the database server to cancel its request to leave the cluster.
-                # Without a restart, the database server would leave as soon as the quorum returns.
+                # The request to leave the cluster timed out, so restart the database server to cancel it.
+                # A pending request would remove this host from the cluster as soon as the quorum returns.
                 self._server.down()
                 self._server.up()
                 raise _removal_timeout_error("this host")
@@ -300,9 +300,8 @@ class Cluster:
     def _replace(self, make: Callable[[Path, Path], object], kept_as: str) -> Path:
         """Restart the database server with a new database file, and roll back if an error occurs.
 
-        The callback `make(new_path, old_path)` creates the new file. The old file is saved as a backup with
-        the suffix `kept_as`. Returns the backup's path. If there was no old file, nothing exists at that
-        path.
+        The callback `make(new_path, old_path)` creates the new file. The old file, if there is one, becomes a
+        backup whose name ends in `kept_as`. Returns the path of the backup.
         """
         file, was_running = self._server.file, self._server.daemon.pid is not None
         new_file, saved_file = file.with_name(f"{file.name}.new"), file.with_name(f"{file.name}.{kept_as}")
@@ -313,7 +312,7 @@ class Cluster:
         try:
             make(new_file, file)
             if file.exists():
-                saved_file.hardlink_to(file)  # Unlike a copy, a hard link needs no additional disk space.
+                saved_file.hardlink_to(file)  # Back up with a hard link, which needs no extra disk space.
             new_file.replace(file)
             self._server.start()
             self._wait_connected()
@@ -324,7 +323,10 @@ class Cluster:
         return saved_file
 
     def _undo(self, kept: Path, ran: bool) -> None:
-        """Restore the old database file after an error, unless this host has already joined the cluster."""
+        """Roll back a failed replacement of the database file by restoring the backup `kept`.
+
+        Do nothing if this host has already joined the cluster with the new file.
+        """
         if self._server.daemon.pid is not None:
             if parse_status(self._server.command("cluster/status", DATABASE)).state != JOINING:
                 return
@@ -366,10 +368,10 @@ class Cluster:
                 )
 
     def _remove_old_member(self, place: ServerAddress) -> None:
-        """Remove this host's stale entry from the cluster's member list after the host has rejoined.
+        """Remove this host's old entry from the Raft member list after the host rejoins the cluster.
 
-        The stale entry would otherwise still count towards the size of the quorum. Raises Unreachable if the
-        removal times out.
+        Otherwise, the host would count twice when the quorum is calculated. Raises Unreachable if the removal
+        times out.
         """
         for member in self.status().members:
             if not member.here and _has_address(member, str(place)):
@@ -385,7 +387,7 @@ class Cluster:
             index = self._server.says("index")
             if member.id not in {listed_member.id for listed_member in self.status().members}:
                 return
-            with contextlib.suppress(UserError):  # `cluster/kick` fails while the cluster has no leader.
+            with contextlib.suppress(UserError):  # Removing a server fails while Raft has no leader.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
                 raise _removal_timeout_error(member.address)
@@ -407,7 +409,7 @@ def _fetch_topology_names(remote: str) -> set[str]:
 
 
 def _has_address(member: MemberView, text: str) -> bool:
-    """Check whether `text` is the member's address, with or without the protocol and port."""
+    """Check whether `text` is the address of a database server. Protocol and port are optional."""
     if text == member.address:
         return True
     try:
@@ -429,9 +431,10 @@ def _removal_timeout_error(member: str) -> Unreachable:
 
 
 def _create_cluster_file(draft: Path, old: Path, place: ServerAddress) -> None:
-    """Create the database file for the first server of a new cluster, at the path `draft`.
+    """Create the database file for the first server of a new cluster.
 
-    The data is copied from the file `old`, which can be a standalone or a clustered database.
+    `draft` is the path of the new file. The data comes from the existing database file `old`, which can be
+    standalone or clustered.
     """
     standalone = old
     if is_clustered(old):

@@ -18,7 +18,7 @@ LEADING_JSON: Final = "vswitchctl.leading_json"
 """This key is set in `ctx.meta` if `--json` precedes the command, as in `vswitchctl --json status`."""
 
 NAME_IS_TOPOLOGY: Final = ("destroy", "verify", "confirm", "history", "rollback")
-"""The commands that receive their topology in a parameter called `name` instead of `topology`."""
+"""The commands whose `name` argument is the name of a topology."""
 
 ACCEPT_DESTROYED: Final = ("history", "rollback", "events", "migrations")
 
@@ -61,7 +61,7 @@ class Command(TyperCommand):
         try:
             args = command_arguments(self, args)
         except UserError:
-            # Ignore the error during shell completion, because the command line is still incomplete.
+            # Ignore invalid arguments during shell completion, because the user is still typing.
             if not ctx.resilient_parsing:
                 raise
         return super().parse_args(ctx, args)
@@ -83,7 +83,7 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        # The user typed a verb such as `list`, and no object has that name, so list all objects.
+        # In a command such as `flows list`, "list" was not an object's name, so retry without a filter.
         ctx.params[selector] = None
         return super().invoke(ctx)
 

@@ -29,7 +29,10 @@ LISTING_COMMANDS: Final = {
     "meters": "bridge",
     "migrations": "migration",
 }
-"""The filter argument of each listing command. For example, `flows` can be filtered by `bridge`."""
+"""Maps each command that prints a list to the argument that filters the list.
+
+For example, `vswitchctl flows br0` filters by the argument `bridge`.
+"""
 
 GROUPS: Final = {
     "acl": ("acl", "list"),
@@ -199,8 +202,8 @@ def _count_names(arguments: list[str]) -> int:
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
     """Remove a redundant verb from the arguments, so that `events list` means `events`.
 
-    The verb is kept if it could be an object's name. For example, `flows list` could refer to a bridge named
-    "list". `Command.invoke` resolves that ambiguity later.
+    Keep the verb if it could be an object's name. For example, `flows list` could mean the flows of a bridge
+    named "list".
     """
     if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
         return arguments

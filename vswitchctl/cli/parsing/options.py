@@ -92,7 +92,7 @@ def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
         return False
     is_json = (word.value or "").lower() == "json"
     if word.option in options:
-        # If a command has its own --format option without a `json` choice, treat `--format json` as `--json`.
+        # Treat `--format json` as `--json`, unless the command's own option accepts the value `json`.
         choices = getattr(options[word.option].type, "choices", None)
         return is_json and choices is not None and "json" not in choices
     if not is_json:
@@ -107,7 +107,7 @@ def command_arguments(command: Any, arguments: Sequence[str]) -> list[str]:
     """Rewrite alternative spellings, such as `-o json`, to the options that the command declares."""
     options = declared_options(command)
     if "--json" not in options and command.name not in TAKES_FILE_OPTION:
-        # Leave the arguments unchanged. For example, `lab exec` passes its arguments to another program.
+        # Do not rewrite the arguments of a command such as `lab exec`, which passes them to another program.
         return list(arguments)
     has_argument = any(param.param_type_name == "argument" for param in command.params)
     takes_file = has_argument and command.name in TAKES_FILE_OPTION

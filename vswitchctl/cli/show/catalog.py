@@ -380,13 +380,12 @@ CATALOG: Final[dict[str, Noun]] = {
     ),
     "tokens": Noun("token", _create_reader("/tokens"), names=lambda token: (token.name, token.id)),
 }
-"""Defines how `show` reads and prints each object type. The keys are plural names, such as 'networks'.
+"""Defines how `show` reads and prints each object type, such as 'networks' or 'vms'.
 
-The entries `nics`, `rules` and `subnets` are helper tables. For example, `nics` appears in the details of a
-VM.
+Some entries only supply a table for another type. For example, 'nics' lists the NICs in the details of a VM.
 """
 
 ENTITIES: Final = Noun(
     "entity", lambda _: (), ("entity", "status", "health", "addresses", "source"), optional=("addresses",)
 )
-"""Defines the table of objects that `show topology NAME` prints."""
+"""Defines the table in which `show topology NAME` lists the topology's nodes, networks and so on."""

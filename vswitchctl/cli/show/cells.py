@@ -40,7 +40,10 @@ def plain_text(value: object) -> str:
 
 
 def settings_text(settings: BaseModel) -> str:
-    """Format the non-default settings as a text such as 'max_rate in=10mbit out=20mbit, dscp 46'."""
+    """Format a group of settings, such as a QoS profile, on one line. Omit default values.
+
+    An example result is 'max_rate in=10mbit out=20mbit, dscp 46'.
+    """
     data: dict[str, Any] = settings.model_dump(mode="json", exclude_defaults=True, exclude={"description"})
     texts = (
         " ".join(f"{key}={item}" for key, item in value.items())
@@ -52,9 +55,9 @@ def settings_text(settings: BaseModel) -> str:
 
 
 def generation_text(view: TopologyView) -> object:
-    """Format a topology's generation (its version number).
+    """Format a topology's version number (generation) for a table.
 
-    The text '3 of 4' means that this host has applied generation 3, but generation 4 is the latest.
+    If this host has applied version 3 but the latest version is 4, the result is '3 of 4'.
     """
     if view.applied == view.generation or view.status == "in-sync":
         return view.generation

@@ -92,7 +92,7 @@ def _command_for(match: Match) -> str:
 
 
 def _related(site: Site, match: Match) -> Iterator[tuple[str, list[Any]]]:
-    """Yield the objects that belong to the matched object, such as a router's routes, grouped by type."""
+    """Yield an object's related objects, grouped by type: for example, the routes of a router."""
     topology = getattr(match.view, "topology", None)
     for plural, belongs in CATALOG[match.plural].related.items():
         candidates = (view for view in CATALOG[plural].read(site) if topology in (None, view.topology))
@@ -140,7 +140,7 @@ def _print_details(site: Site, match: Match) -> None:
     width, terminal = max(len(title) for title, _ in lines) + 1, console()
     for title, text in lines:
         terminal.print(Text.assemble((title.ljust(width), "bold"), text), soft_wrap=True)
-    # In the tables of related objects, omit columns that repeat the main object's name or topology.
+    # Omit redundant columns: for example, the list of one router's routes needs no 'router' column.
     repeated = ("topology", CATALOG[match.plural].label) if hasattr(match.view, "topology") else ()
     for plural, views in related.items():
         print_text("")
@@ -159,7 +159,7 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
     omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
-    # The details of a port include the link or network that the port serves (the field `entity`).
+    # For a switch port, keep the field `entity`, which names the port's link or network.
     if match.plural == "ports":
         omitted.remove("entity")
     if not fields.get("domain"):

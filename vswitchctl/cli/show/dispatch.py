@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
-"""Overrides what `show` lists: `show acls` lists ACL rules, and `show addresses` lists subnets."""
+"""The object types for which `show` prints a list of a different type.
+
+`show acls` lists the rules of the ACLs, and `show addresses` lists the subnets.
+"""
 
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
 """The word to print in the message for an empty list. For example, `show vms` prints 'no VMs'."""
@@ -33,9 +36,9 @@ SEARCH_ORDER: Final = (
     ("interfaces", "portgroups"),
     ("ports", "links"),
 )
-"""The order in which `show NAME` searches the object types.
+"""The order in which `show NAME` searches groups of object types for a name.
 
-The types in one inner tuple are searched together. The search stops after the first tuple that has a match.
+The search stops after the first group that has a match.
 """
 
 
@@ -98,7 +101,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
 
 
 def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
-    """Return the rows whose address or range contains the IP address in `text`."""
+    """Return the table rows that match the IP address `text`, either exactly or by address range."""
     if not _is_address(text):
         return []
     from vswitchctl.topology.addresses.ranges import Span
@@ -149,7 +152,7 @@ def _search_all(site: Site, name: str) -> list[Match]:
     for group in SEARCH_ORDER:
         if matches := [match for plural in group for match in _search(site, plural, name)]:
             break
-    # If the name belongs to a VM, prefer libvirt's record, which has more details than the topology.
+    # If both libvirt and the topology describe a VM, show libvirt's data, which is more detailed.
     if any(match.plural == "nodes" and match.view.kind == "vm" for match in matches):
         vms = _search(site, "vms", name)
         nics = {(nic.topology, nic.entity.partition(":")[0]) for vm in vms for nic in vm.view.nics}

@@ -14,7 +14,7 @@ from vswitchctl.model.views.inventory import BridgeView, HostView, LinkView, Por
 _Key = tuple[str, ...]
 
 _PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhcp"})
-"""A fault in one of these components makes the host itself unhealthy.
+"""The kinds of components whose faults make a host unhealthy, such as its switch or an uplink.
 
 An external fault, such as an unreachable next hop, does not affect the host's health.
 """
@@ -30,9 +30,9 @@ class HealthIndex:
                 self._parts[key].append(part)
 
     def health_of(self, view: Any, topology: str = "") -> HealthView | None:
-        """Return the worst health report that applies to an object, or None if there is no report.
+        """Return the most severe health report about an object, or None if there is no report.
 
-        Pass `topology` if the object has no topology field of its own, as is the case for EntityStatus.
+        `topology` names the object's topology. It is needed only if `view` has no `topology` field.
         """
         worst = worst_health(
             part for key in _keys_of_view(view, topology) for part in self._parts.get(key, ())
@@ -48,7 +48,7 @@ class HealthIndex:
 
 
 def _works_without(view: Any, part: HealthView) -> bool:
-    """Return whether an object, such as a network, can still carry some traffic when a component fails."""
+    """Return whether a failed component leaves an object, such as a network, partly working."""
     entity = getattr(view, "entity", "")
     has_many_parts = isinstance(view, HostView | TopologyView) or entity.startswith(("networks/", "routers/"))
     return has_many_parts and part.kind != "switch"
@@ -88,7 +88,7 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
         yield "entity", view.topology, f"links/{view.name}"
         yield from (("endpoint", view.host, view.topology, end) for end in (view.a, view.b))
         yield from (("port", view.host, device) for device in re.findall(r"[\w.-]+", view.devices))
-    # Recognize a VM by its `nics` attribute, because importing the class VmView would be slow.
+    # Recognize a VM by its `nics` attribute, because an isinstance check would need a slow import.
     elif hasattr(view, "nics"):
         yield from (("entity", nic.topology, nic.entity) for nic in view.nics if nic.entity)
     elif hasattr(view, "entity"):

@@ -1,7 +1,6 @@
 """Determine which DHCP leases the VMs are using.
 
-Each host probes the IP addresses that DHCP offers to its VMs. If a VM replies at its address, the lease is
-shown as 'taken'.
+Each host sends probes to the DHCP addresses of its VMs. If a VM replies, `show` reports its lease as 'taken'.
 """
 
 from __future__ import annotations
@@ -55,9 +54,9 @@ def read_subnets(site: Site) -> list[LeasedSubnet]:
 
 
 def lease_state(address: str, part: HealthView | None) -> LeaseState:
-    """Derive the state of a VM's DHCP lease from the health report for the VM's interface.
+    """Return the state of a VM's DHCP lease, such as 'taken' if the VM replies at `address`.
 
-    `part` is the report, or None if the VM's host has not sent a report.
+    `part` is the health report for the VM's interface, or None if there is no report.
     """
     if part is None or part.health in (Health.UNKNOWN, Health.UNCHECKED):
         return "unknown"
@@ -65,7 +64,7 @@ def lease_state(address: str, part: HealthView | None) -> LeaseState:
         return "inactive"
     if part.health is Health.OK:
         return "taken"
-    # A lease counts as in use if only large packets are lost, or if only a different IP version fails.
+    # A VM can use its lease despite a fault: for example, an MTU or IPv6 fault does not affect an IPv4 lease.
     for blockage in part.blocks:
         if blockage.ip_version:
             return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 Reader = Callable[["Site"], Sequence[Any]]
 Relation = Callable[[Any, Any], bool]
-"""A function (parent, child) that returns whether the child belongs to the parent, as a port to a bridge."""
+"""A function that tests whether one object owns another, such as whether a bridge owns a port."""
 
 
 def own_name(view: Any) -> Iterable[str]:
@@ -46,7 +46,7 @@ class Noun:
 
     @property
     def has_health(self) -> bool:
-        """Return whether the table has a health column that needs a separate request to the daemon."""
+        """Return whether `show` must fetch health reports separately to fill the table's health column."""
         return "health" in self.columns and not self.is_table
 
     def all_names(self, view: Any) -> list[str]:

@@ -65,7 +65,10 @@ class Site:
         return HealthIndex(self.client.health_if_known())
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
-        """Request a list from the daemon, and cache the result. `path` must be a key of `LIST_VIEWS`."""
+        """Fetch the objects at an API path such as '/networks' from the daemon, and cache them.
+
+        `path` must be a key of `LIST_VIEWS`.
+        """
         key = path, *query.items()
         if key not in self._lists:
             view_class = resolve_name(LIST_VIEWS[path])

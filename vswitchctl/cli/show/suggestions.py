@@ -61,7 +61,10 @@ def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
 
 
 def missing_hosts_text(site: Site) -> str:
-    """Return a note about unreachable hosts to append to a 'not found' error, or an empty string."""
+    """Return a note that a search may be incomplete because some hosts did not reply.
+
+    Return an empty string if all hosts replied.
+    """
     from vswitchctl.topology.similar_names import list_some
 
     hosts = sorted(site.missing_hosts.keys() - {"*"})

@@ -21,7 +21,7 @@ MAX_NAMED: Final = 3
 def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthView | None:
     """Return the health report for an object, or None if there is no report.
 
-    Pass `topology` if the object has no topology field of its own, as is the case for EntityStatus.
+    `topology` names the object's topology. It is needed only if `view` has no `topology` field.
     """
     if hasattr(view, "is_fault"):
         return view  # type: ignore[no-any-return]

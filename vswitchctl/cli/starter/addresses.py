@@ -25,7 +25,10 @@ A very broad route, such as a VPN's 0.0.0.0/1, is effectively a default route.
 """
 
 TOP_ADDRESSES: Final = 5
-"""The number of addresses that `init` skips at the end of a subnet, because routers often use them."""
+"""When `init` guesses a free IP address, it skips this many addresses at the end of the subnet.
+
+Routers often use the last addresses of a subnet.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +141,7 @@ def _requested_subnet(request: Request, host: HostNetwork) -> IPv4Network | None
 
 
 def _subnet_of(device: str, host: HostNetwork) -> IPv4Network | None:
-    """Return one of the device's subnets, preferably the subnet that contains a default gateway."""
+    """Return an IPv4 subnet of a network device. Prefer a subnet that has a default gateway."""
     interface = host.interface(device)
     subnets = [address.network for address in interface.addresses] if interface is not None else []
     subnets.sort(key=lambda subnet: _router_in(subnet, host) is None)
@@ -151,9 +154,10 @@ def _router_in(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
 
 
 def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | None:
-    """Return the host's default gateway in the subnet, or None if no gateway is known.
+    """Return the address of a subnet's gateway, or None if the gateway is unknown.
 
-    If the subnet is on a Linux bridge such as virbr0, fall back to the host's own address on that bridge.
+    Use the host's default gateway if it is in the subnet. Otherwise, if the subnet is on a Linux bridge such
+    as virbr0, assume that the host itself is the gateway.
     """
     bridges = (interface for interface in host.interfaces if interface.kind == "bridge")
     own_addresses = (address.ip for bridge in bridges for address in bridge.addresses if address.ip in subnet)
@@ -161,9 +165,9 @@ def _known_next_hop(subnet: IPv4Network, host: HostNetwork) -> IPv4Address | Non
 
 
 def _guess_address(subnet: IPv4Network, next_hop: IPv4Address, host: HostNetwork) -> IPv4Address | None:
-    """Return an address near the end of the subnet that the host has not seen in use.
+    """Guess a free IP address for the virtual router, near the end of the subnet.
 
-    The function returns None for a public subnet.
+    Return None if the subnet is public or seems to be full.
     """
     if not any(map(subnet.subnet_of, (*PRIVATE_RANGES, *EXAMPLE_SUBNETS))):
         return None

@@ -58,7 +58,7 @@ def write_file(file: Path, text: str, *, force: bool) -> None:
 
 
 def write_schema(file: Path, *, force: bool) -> str:
-    """Write the JSON Schema. Return a warning if the file cannot be updated, or else an empty string."""
+    """Write the JSON Schema file. Return an empty string on success, or a warning on failure."""
     from vswitchctl.topology.schema import json_schema_text
 
     text = json_schema_text()

@@ -17,9 +17,10 @@ EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
 
 @dataclass(frozen=True, slots=True)
 class SiteHosts:
-    """The tunnel address of each host, with a note about the values that the user must check.
+    """The hosts that `init` writes into a new topology file.
 
-    The addresses are empty strings if the topology has no overlay.
+    `addresses` maps each host name to its tunnel address, which is empty if the topology has no tunnels.
+    `check` is a note that asks the user to review guessed values.
     """
 
     addresses: Mapping[str, str]
@@ -89,7 +90,10 @@ def _own_address(request: Request, host: HostNetwork) -> str:
 
 
 def _with_prefix(address: str, host: HostNetwork) -> str:
-    """Add the prefix length to an address that has none, if the address is in a subnet of this host."""
+    """Add a missing prefix length to an IP address, such as 10.0.0.5 -> 10.0.0.5/24.
+
+    The address stays unchanged unless it is in one of this host's subnets.
+    """
     if "/" in address:
         return address
     ip = ip_interface(address).ip

@@ -37,7 +37,8 @@ ADD_UPLINK: Final = (
 class Proposal:
     """The values that `init` writes into a new topology file.
 
-    If the topology has no external connection, both `uplink` and `outside` are None. Otherwise, both are set.
+    `uplink` (a NIC) and `outside` (the router's external addresses) are both None if the topology has no
+    external connection. Otherwise, both are set.
     """
 
     request: Request
@@ -50,7 +51,7 @@ class Proposal:
 
     @property
     def checks(self) -> list[str]:
-        """Return the notes about all proposed values that the user must check."""
+        """Return the notes that ask the user to review the values that `init` guessed."""
         checks = [self.hosts.check, self.no_uplink_check]
         if self.uplink is not None and self.outside is not None:
             outside = self.outside
@@ -93,7 +94,7 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
 def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
     if request.outside_address is not None or request.next_hop is not None:
         return choose_outside(request, host, "")
-    # The subnets of a trunk's VLANs cannot be derived from the host's own subnet, so use example addresses.
+    # `init` cannot detect the subnets on a VLAN trunk, so use example addresses.
     if request.template is Template.TRUNK:
         return example_outside(host)
     if uplink.lan_device:
@@ -126,7 +127,7 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
 
 def _bridge_name(topology: str, host: HostNetwork) -> str:
     """Return a bridge name that fits Linux's length limit and does not clash with a NIC or Linux bridge."""
-    # An Open vSwitch bridge with the same name is no conflict, because an earlier `apply` may have made it.
+    # Allow the name of an existing Open vSwitch bridge, because an earlier `apply` may have created it.
     used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
     name = f"br-{topology}"
     if len(name) <= IFNAME_MAX and name not in used:

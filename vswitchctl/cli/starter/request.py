@@ -24,7 +24,7 @@ class Template(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """The options that the user gave. `init` proposes every value that is missing here."""
+    """The command-line options of `init`. If the user omits an option, `init` proposes a value."""
 
     template: Template = Template.NAT
     name: str = "local"
@@ -104,7 +104,7 @@ def parse_hosts(values: Sequence[str]) -> dict[str, str]:
 
 
 def parse_outside_address(text: str | None) -> tuple[IPv4Address | None, int | None]:
-    """Return the address and the prefix length in the value of --outside-address."""
+    """Split the value of --outside-address, such as 192.0.2.10/24, into address and prefix length."""
     if text is None:
         return None, None
     address, slash, prefix = text.partition("/")

@@ -65,7 +65,7 @@ def render(proposal: Proposal, *, with_schema: bool) -> str:
 
 
 def _quote(text: str) -> str:
-    """Return a text as a YAML scalar that cannot be read as a number, a boolean or a collection."""
+    """Quote a text if necessary, so that YAML reads it as a string."""
     plain = re.fullmatch(r"[A-Za-z][A-Za-z0-9_.-]+", text) and yaml.safe_load(text) == text
     return text if plain else json.dumps(text, ensure_ascii=False)
 
@@ -160,7 +160,7 @@ def _router(proposal: Proposal) -> Iterator[str]:
 
 
 def _uplink(proposal: Proposal, name: str, kind: str, *settings: str) -> Iterator[str]:
-    """Yield the YAML lines of the uplink node, or nothing if no uplink is proposed."""
+    """Yield the YAML lines that declare the uplink, or nothing if the new topology has no uplink."""
     if (uplink := proposal.uplink) is None:
         return
     yield f"  {name}:"

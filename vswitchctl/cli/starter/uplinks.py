@@ -32,11 +32,11 @@ class UplinkChoice:
     shared: bool = False
     """True if the host also uses the uplink's device for its own traffic."""
     userspace: bool = False
-    """True if the host's addresses must stay on the device, which requires the userspace datapath."""
+    """True if the bridge must use the userspace datapath, so that the NIC keeps the host's addresses."""
     lan_device: str = ""
-    """The device that holds the host's IP address in the uplink's LAN. The string is empty if unknown."""
+    """The name of the host's device that has an IP address on the same LAN as the uplink, if known."""
     check: str = ""
-    """A note that says what the user must check about the device."""
+    """A note that asks the user to check something about the uplink, such as a missing carrier."""
 
 
 def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
@@ -49,12 +49,12 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    # Prefer a veth device whose peer is in a Linux bridge, because that pair was created as an uplink.
-    # Bonds and NICs rank above veth devices that do not lead to a Linux bridge.
+    # Prefer a free veth device that leads to a Linux bridge, because it was probably meant as an uplink.
+    # The second choice for the uplink is a bond or a physical NIC.
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _build_choice(free[0], request.template, host, proposed=True)
-    # In an overlay, the default route's device carries the tunnels, so do not propose it as the uplink.
+    # Overlay tunnels use the NIC that has the default route, so do not propose that NIC as the uplink.
     if request.template is Template.OVERLAY:
         return None
     for route in host.default_routes:
