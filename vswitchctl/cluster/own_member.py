@@ -16,13 +16,13 @@ CHECK_INTERVAL = scaled(30.0)
 """The database server is checked at this interval. Each check reads the whole Raft log."""
 
 RETRY_INTERVAL = scaled(3.0)
-"""The seconds between checks while the database server does not reply, as during a restart."""
+"""If the database server does not reply, it is checked again after this many seconds."""
 
 
 REPLY_TIMEOUT = scaled(3.0)
-"""The database server must reply within this many seconds.
+"""The database server must reply to a health check within this many seconds.
 
-A running check can delay the daemon's shutdown by about the same time.
+Waiting for the reply can delay the daemon's shutdown.
 """
 
 

@@ -95,7 +95,7 @@ Replies = Mapping[str, "Future[Reply]"]
 """Maps each host name to a future for the host's reply. `result()` may raise VswitchctlError."""
 
 
-logging.getLogger("httpx").setLevel(logging.WARNING)  # By default, httpx logs every request.
+logging.getLogger("httpx").setLevel(logging.WARNING)  # Stop httpx from logging every request.
 
 
 class Peers:
@@ -110,9 +110,8 @@ class Peers:
     ) -> None:
         """Create a client that authenticates with the host certificate in the directory `pki`.
 
-        - `hosts` returns the full database record of each host.
-        - `addressed` returns shorter records, which are used to look up host addresses. This callback must
-          not block, because it is called during live migration.
+        The optional callback `addressed` is used to look up the addresses of hosts. It must not block,
+        because it is called during live migration.
         """
         self.host = host
         self._hosts = hosts
@@ -135,7 +134,7 @@ class Peers:
         return self._hosts()
 
     def ask_all(self, question: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
-        """Request a list from several hosts in parallel, by default from all remote hosts.
+        """Send the same request to several hosts in parallel, by default to all remote hosts.
 
         Raises Unreachable if the host names cannot be read from the database.
         """
@@ -235,9 +234,10 @@ class Peers:
 
 
 class Transport(httpx.BaseTransport):
-    """An HTTP transport with separate connection pools for small and large request bodies.
+    """An HTTP transport with separate connection pools for small and large requests.
 
-    Only connections for small bodies are closed if data stays unacknowledged for DEAD_HOST_TIMEOUT.
+    Small requests use TCP_USER_TIMEOUT to detect a dead host quickly. Large requests do not, because they can
+    stall while a healthy host is busy.
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:
@@ -248,7 +248,10 @@ class Transport(httpx.BaseTransport):
         )
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request through the connection pool for its body size. Raises httpx.TransportError."""
+        """Send an HTTP request. Raise httpx.TransportError if the connection fails.
+
+        Small and large requests use separate connection pools.
+        """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
         return (self._watched if is_small else self._patient).handle_request(request)
 

@@ -29,7 +29,7 @@ def has_lost_quorum(remote: str, database: str) -> bool:
     """
     if not remote.startswith(UNIX):
         return False
-    # IntentServer creates the control socket next to the database socket.
+    # The control socket of ovsdb-server is in the same directory as the database socket.
     control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")
     try:
         status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], REPLY_TIMEOUT)))

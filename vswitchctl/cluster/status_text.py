@@ -105,10 +105,10 @@ def _count_missing_entries(rest: str, log: str) -> int:
 
 
 def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
-    """Check whether the local database server can reach the cluster member `server`.
+    """Check whether the local database server can reach another member of the Raft cluster.
 
-    If the local server is the Raft leader or a candidate, the member must have sent a message recently. The
-    same applies if the member is the leader. Between two followers, an open connection is sufficient.
+    Between two followers, an open connection is sufficient. In all other cases, the member must have sent a
+    message recently.
     """
     silence = _SILENCE.search(server["rest"])
     expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader

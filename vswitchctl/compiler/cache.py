@@ -26,8 +26,8 @@ Arguments = tuple[Any, ...]
 class Value(Generic[T_co]):
     """A key that identifies an input or an intermediate result in the compiler's cache.
 
-    By default, the cache treats every new object under the key as a change. If `compare` is true, a new
-    object counts as a change only if it is not equal to the previous object.
+    The cache detects a change by comparing the old and the new data. It compares with `is` by default, and
+    with `==` if `compare` is true.
     """
 
     def __init__(self, name: str, *, compare: bool = False) -> None:
@@ -35,7 +35,7 @@ class Value(Generic[T_co]):
         self.compare = compare
 
     def recipe(self) -> tuple[Callable[..., T_co], Sequence[Value[Any]]]:
-        """Return the function that calculates the value, and the inputs of that function."""
+        """Return the function that calculates this cache entry, and the inputs that the function needs."""
         raise InternalError(f"the compiler input '{self.name}' has no value")
 
 
@@ -85,15 +85,15 @@ class Items:
         else:
             refuse_hidden_inputs(function)
             result = function(*arguments)
-        # Store the newest argument objects, so that the next comparison is a fast identity check.
+        # Store the arguments after a cache hit too, because identical objects compare fastest next time.
         self.entries[key] = function, arguments, result
         return result
 
     def get_group(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
         """Return the cached result for a group of items, such as all interfaces of one network.
 
-        If the arguments have changed, `function` runs again. Its first argument is a separate cache for the
-        individual items of the group.
+        If the arguments have changed, call `function` again. The function receives a nested cache, so that it
+        can reuse the results for unchanged items.
         """
         entry = self._previous.get(key)
         if entry is None or entry[0] is not function or entry[1] != arguments:
@@ -131,7 +131,7 @@ class Cache:
     """Stores the latest result of each compile step, and runs a step only when it is needed."""
 
     def __init__(self) -> None:
-        # The entry for ITEMS is a placeholder. Each compile step receives its own item cache instead.
+        # A compile step that declares the input `ITEMS` receives a private cache, not this dummy entry.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
         self._current: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}

@@ -21,7 +21,7 @@ from vswitchctl.model.topology import device_name
 class Detour:
     """The Linux bridge and the veth pair between a VM's TAP device and Open vSwitch.
 
-    `port` is the veth device that becomes the Open vSwitch port. `bridge` is the name of the Linux bridge.
+    `port` names the veth device that is attached to Open vSwitch.
     """
 
     port: str
@@ -48,7 +48,7 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
 def needs_detour(vif: Vif) -> bool:
     """Check whether a NIC on the userspace datapath needs a veth pair to complete its checksums.
 
-    Return False if libvirtd would move the TAP device back into a Linux bridge that several VMs share. In the
-    shared bridge, the TAP device is isolated by its interface group.
+    A NIC gets no veth pair if libvirt attached it to a Linux bridge that several VMs share. libvirtd would
+    move the TAP device back into that bridge, where the device's interface group keeps it isolated.
     """
     return vif.host_checksum and vif.alone and not vif.ovs_bridge

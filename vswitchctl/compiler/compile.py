@@ -57,8 +57,10 @@ def compile_topology(
 ) -> DesiredState:
     """Compile the devices and flows that one topology needs on this host.
 
-    A port without an OpenFlow port number gets no flows yet, and is reported as pending. All topologies share
-    the underlay, so the caller passes the tunnel endpoints of the remaining topologies in `beside`.
+    A port gets no flows until it has an OpenFlow port number.
+
+    Pass the tunnel endpoints of all other topologies in `beside`. They are needed because the topologies
+    share one underlay network.
     """
     return Compiler(apps).compile({stored.topology.name: stored}, facts, beside)
 
@@ -147,9 +149,8 @@ class TopologyCompiler:
         for value, result in host_results:
             cache.set(value, result)
         wiring = self.evaluate(host_wiring, stored, facts)
-        # The function `placement`, which maps nodes to hosts, caches only its latest result.
-        # Compiling the devices calls `placement` for the local nodes only.
-        # Compile the switches last, so that the placement of all nodes stays cached.
+        # Compile the devices before the switches, so that the cached node-to-host map stays complete.
+        # Compiling the devices overwrites the cached node-to-host map with only the local nodes.
         ovs = cache.get(ovs_state)
         switches = cache.get(switches_for_flows)
         meters, meter_owners = cache.get(_meters)
@@ -207,11 +208,11 @@ class Compiler:
 
         Two topologies cannot use the same device.
 
-        - `intent` contains the topologies to compile.
-        - `beside` contains the tunnel endpoints of topologies that are not being compiled.
-        - `keep` names a temporarily omitted topology whose flows should stay cached.
-        - `begin` is called with each topology's name before that topology is compiled. The name is empty for
-          work that all topologies share.
+        The caller may leave some topologies out. `beside` then supplies their tunnel endpoints, and `keep`
+        can name one of them whose flows should stay cached.
+
+        The callback `begin` reports progress. It receives the name of the next topology, or '' for shared
+        work.
         """
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
@@ -252,10 +253,9 @@ _EMPTY_FIELDS = {spec.name: getattr(DesiredState(), spec.name) for spec in field
 
 
 def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
-    """Merge several desired states into one, field by field.
+    """Merge the compiled devices and flows of several topologies into one `DesiredState`.
 
-    Keyword arguments supply fields that are already merged. Every remaining field must be a dict, a set or a
-    tuple.
+    A keyword argument sets a field of the result directly. All other fields must be dicts, sets or tuples.
     """
     for name in _EMPTY_FIELDS.keys() - merged.keys():
         kind, values = type(_EMPTY_FIELDS[name]), [getattr(part, name) for part in parts]
@@ -271,7 +271,10 @@ def _chain_owners(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
 
 
 def _merge_device_states(kind: Callable[[], State], *parts: State) -> State:
-    """Merge several netlink states or Open vSwitch states. The states must not share any key."""
+    """Merge the kernel devices, or the Open vSwitch bridges and ports, of several topologies.
+
+    Each device must belong to only one topology.
+    """
     if len(parts) == 1:
         return parts[0]
     merged = kind()

@@ -120,7 +120,10 @@ def _allows_other_macs(interface: Interface, own_mac: str) -> bool:
 
 
 def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Return the IP addresses that belong exclusively to each interface, as (version, address)."""
+    """Return the IP addresses of each interface, except addresses that other interfaces may use.
+
+    Each address is a pair of integers: the IP version and the address.
+    """
     endpoints = topology.endpoints()
     shared = shared_ranges(endpoints.items())
     return {

@@ -26,7 +26,10 @@ Key = TypeVar("Key")
 Draft = TypeVar("Draft")
 
 Memberships = defaultdict[tuple[str, str], list[Membership]]
-"""The networks that each port carries, keyed by (bridge, connected interface or switch)."""
+"""The networks that each bridge port carries.
+
+A port is identified by its bridge and its neighbour, for example ('br-a', 'web1:eth0').
+"""
 
 SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 """The settings of each network on each bridge, keyed by (bridge name, network name)."""
@@ -36,7 +39,7 @@ SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 class Amendment(Generic[Draft]):
     """A hook that lets a feature modify an intermediate compiler result, for example to add a port.
 
-    The function `apply` receives the result to modify and the value of `data`. Hooks with a lower `order` run
+    The compiler first calculates `data`, and then calls `apply(result, data)`. Hooks with a lower `order` run
     first.
     """
 
@@ -49,11 +52,10 @@ class Amendment(Generic[Draft]):
 
 
 class MacLocation(NamedTuple):
-    """The location of a MAC address that a feature adds, such as the address of a DHCP server.
+    """A static MAC address that a feature adds, such as the address of a DHCP server.
 
-    - `end` names the endpoint that receives the frames for the address.
-    - `switch` is the switch to which the endpoint is attached.
-    - `bridges` lists the bridges that need a forwarding entry for the address.
+    Each bridge in `bridges` gets a forwarding entry for the address. `end` and `switch` name the destination
+    endpoint and its switch.
     """
 
     network: str
@@ -87,14 +89,14 @@ class CompileHooks(Hooks):
     The hook returns True if it has attached the uplink. Otherwise, the compiler adds an ordinary port.
     """
     ovs_port_fields: Mapping[str, Value[Mapping[PortKey, object]]] = field(default_factory=dict)
-    """These hooks calculate settings of Open vSwitch ports. Each key is a field of `OvsPortSpec`."""
+    """These hooks let a feature configure Open vSwitch ports. Each hook sets one `OvsPortSpec` field."""
 
     memberships: Amendment[Memberships] | None = None
     """This hook adds ports to networks, or changes the settings of a port in a network."""
     port_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These hooks calculate per-port data for OpenFlow apps. Each key is a field of `SwitchPort`.
+    """These hooks let a feature pass data about each bridge port to the code that generates flows.
 
-    A hook identifies each port by the name of the connected interface or switch.
+    Each hook sets one `SwitchPort` field. A port is identified by its neighbour, such as 'web1:eth0'.
     """
 
     macs: Value[Sequence[MacLocation]] | None = None
@@ -102,11 +104,14 @@ class CompileHooks(Hooks):
     networks: Amendment[SwitchNetworks] | None = None
     """This hook changes the settings of a network on a bridge, for example the list of flood ports."""
     switch_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These hooks calculate per-bridge data for OpenFlow apps. Each key is a field of `Switch`."""
-    flow_only_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These hooks calculate per-bridge data that affects flows but not meters.
+    """These hooks let a feature pass data about each bridge to the code that generates flows.
 
-    Each key is a field of `Switch`. The meters are not recompiled if the data changes.
+    Each hook sets one field of the class `Switch`.
+    """
+    flow_only_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
+    """These hooks supply data about each bridge that is needed for flows, but not for meters.
+
+    Each hook sets one field of the class `Switch`. A change of the data does not recompile the meters.
     """
     extra_switches: Value[Sequence[Switch]] | None = None
     """This hook lists the bridges that the feature creates, so that flows are compiled for them."""
@@ -117,24 +122,25 @@ class CompileHooks(Hooks):
     If the compiler itself reports a status for the same object, the compiler's status takes precedence.
     """
     state_fields: Mapping[str, Value[object]] = field(default_factory=dict)
-    """These hooks add data to the compiler's final output. Each key is a field of `DesiredState`."""
+    """These hooks add data to the compiler's final output. Each hook sets one `DesiredState` field."""
 
     host_steps: Sequence[Value[object]] = ()
     """These compile steps run once per host instead of once per topology.
 
-    They may read only the observed state of the host and the inputs `APPS` and `TUNNEL_ENDS`.
+    They may read only the host's observed state, its tunnel endpoints and the list of OpenFlow apps.
     """
     underlay: Value[DesiredState] | None = None
-    """This hook adds the underlay resources that the tunnels of all topologies share.
+    """This hook configures the underlay network, which carries the tunnels of all topologies.
 
-    The hook may read only the observed state of the host and the inputs `APPS` and `TUNNEL_ENDS`.
+    The hook may read only the host's observed state, its tunnel endpoints and the list of OpenFlow apps.
     """
 
 
 class Collected(Value[dict[Key, T]]):
-    """A compile step that runs one kind of hook for all features and returns the results as a dict.
+    """A compile step that collects data from all features, for example their static MAC addresses.
 
-    The callback `select` picks the hooks from each feature. Two features must not use the same dict key.
+    The callback `select` chooses which hooks to run. The results are merged into one dict, so two features
+    must not use the same key.
     """
 
     def __init__(self, select: Callable[[str, CompileHooks], Mapping[Key, Value[T] | None]]) -> None:
@@ -156,11 +162,11 @@ Amendments = Mapping[Amendment[Draft], Any]
 
 
 def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
-    """Return a compile step that gathers the features' modifications to one intermediate result."""
+    """Return a compile step that collects the changes that features request, such as extra ports."""
     return Collected(lambda _, hooks: {hook: hook.data} if (hook := select(hooks)) else {})
 
 
 def amend(draft: Draft, amendments: Amendments[Draft]) -> None:
-    """Let each feature modify the intermediate compiler result `draft`, lowest `order` first."""
+    """Apply the changes that features request, such as extra ports, to a partly compiled result."""
     for amendment in sorted(amendments, key=attrgetter("order")):
         amendment.apply(draft, amendments[amendment])

@@ -21,25 +21,26 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.loading.marked_data import Path, Place, path_text, place_in, place_of_source
 
 MAX_NETWORK_COPIES = 50_000
-"""The maximum of (number of networks) * (number of bridges on one host - 1).
+"""This limit prevents too many flows on a host that has many networks and many bridges.
 
-Each additional bridge may need its own copy of every network's flows.
+Each additional bridge may need its own copy of every network's flows. The limit therefore applies to networks
+* (bridges - 1).
 """
 
 
 LimitKind = Literal["layout", "policy"]
 
 LAYOUT_LIMITS: tuple[LimitKind, ...] = ("layout",)
-"""The kinds of flow limit that can be checked before the topology is validated."""
+"""The flow limits in this category can be checked before the topology is validated."""
 
 POLICY_LIMITS: tuple[LimitKind, ...] = ("policy",)
-"""The kinds of flow limit that can be checked only after the topology has passed validation."""
+"""The flow limits in this category can be checked only after the topology is validated."""
 
 
 class Usage(NamedTuple):
-    """The amount that a topology counts towards a flow limit.
+    """The measured size of a topology, for comparison with a flow limit.
 
-    `largest` points to the entry of the topology file that contributes the most.
+    `largest` points to the entry in the topology file that adds most to the size.
     """
 
     amount: int = 0
@@ -71,10 +72,10 @@ class EntityBudget(NamedTuple):
 
 @dataclass(frozen=True)
 class BudgetHooks(Hooks):
-    """The flow limits that a feature declares.
+    """The limits that keep a feature from generating too many flows.
 
-    - `limits` apply to the whole topology.
-    - `entities` holds limits for single objects, keyed by a section of the topology file, such as 'acls'.
+    - `limits` applies to the whole topology.
+    - `entities` applies to single objects. For example, `entities['acls']` limits the flows of each ACL.
     """
 
     module = "flow_budget"
@@ -96,7 +97,7 @@ def max_entity_flows(section: str) -> int:
 
 
 def entity_flows(topology: Topology, section: str) -> Mapping[str, int]:
-    """Count the flows that each object in a section of a valid topology needs, such as each ACL."""
+    """Count the flows for each object of one type, such as each ACL. The topology must be valid."""
     return _budget_of(section).measure(topology)
 
 
@@ -111,9 +112,9 @@ def entity_errors(
 
 
 def _measure_network_copies(topology: Topology) -> Usage:
-    """Count how often network configurations are duplicated on the host with the most bridges.
+    """Count the extra copies of network flows that a host needs because it has several bridges.
 
-    For example, 10 networks on 3 bridges count as 20 copies, because the first bridge does not count.
+    For example, 10 networks on 3 bridges need 20 extra copies. Only the host with the most bridges counts.
     """
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
@@ -141,8 +142,8 @@ def limit_errors(
 ) -> Iterator[Finding]:
     """Yield an error for each flow limit that the topology exceeds.
 
-    No error is reported if a stored version of the topology exceeds the limit by at least as much. A topology
-    that is older than the limit can therefore still be edited and rolled back.
+    An oversized topology is accepted if it is no larger than one of its stored versions. Users can therefore
+    still edit and roll back topologies that they created before the limit existed.
     """
     limits = [limit for hooks in load_hooks(BudgetHooks).values() for limit in hooks.limits]
     for limit in sorted([_NETWORK_COPIES, *limits], key=attrgetter("order")):

@@ -18,7 +18,7 @@ from vswitchctl.pipeline.inserted_tables import TableLinker
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
-"""This type maps a flow-building function to the objects, such as ports, that it is called for."""
+"""Maps each function that generates flows to its inputs, for example to a list of ports."""
 
 ALL_SWITCH_FIELDS = tuple(spec.name for spec in fields(Switch))
 
@@ -51,7 +51,7 @@ class _AppCompiler:
         self._read: Inputs = ()
         self._known: dict[Hashable, CachedPart] = {}
         self._removed_parts: dict[Hashable, CachedPart] = {}
-        # Store only the names of the flow groups, because `Part` objects could form a reference cycle.
+        # Store only cache keys here, because storing the flow generators could create a reference cycle.
         self._single_part_names: list[Hashable] = []
         self._items: Items = {}
         self._tables: dict[Hashable, FlowTable] = {}
@@ -63,7 +63,7 @@ class _AppCompiler:
             count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
             if self._known:
                 self._replace(*_diff_parts(self._single_part_names, self._items, parts), switch)
-            # Rebuild the whole cache on the first run, or if two groups of flows have the same name.
+            # Rebuild the whole flow cache on the first run, or if two cache entries have the same key.
             if len(self._known) != count:
                 self._replace(list(self._known), single(parts), switch)
             self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
@@ -76,9 +76,9 @@ class _AppCompiler:
         return (Part("", read, lambda *_: self._app.compile(switch)),)
 
     def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
-        """Update the cache: remove the flow groups named in `gone`, and add the groups in `coming`.
+        """Remove outdated entries from the flow cache, and add the new entries.
 
-        The flows of a group are rebuilt only if the group's inputs have changed.
+        The flows of an entry are generated again only if their inputs have changed.
         """
         cached, tables = dict(self._known), dict(self._tables)
         for name in gone:
@@ -92,8 +92,7 @@ class _AppCompiler:
                 entry = inputs, self._build_table(build_flows(*inputs), switch)
             cached[name], tables[name] = entry, entry[1]
         # Keep the removed flows until the next change, because they may be needed again.
-        # For example, a preview compiles the flows of new ports with placeholder port numbers.
-        # The flows of a new port are then removed until Open vSwitch assigns the real port number.
+        # For example, a new port's flows exist in a preview, but vanish until the port gets its number.
         removed = ((name, self._known.get(name)) for name in gone)
         self._removed_parts = {
             name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry
@@ -114,9 +113,9 @@ class _AppCompiler:
 def _diff_parts(
     alone: Iterable[Hashable], items: Items, now: Iterable[Part | Parts]
 ) -> tuple[list[Hashable], list[Part]]:
-    """Return the names of the flow groups to remove from the cache, and the flow groups to add.
+    """Return the keys to remove from the flow cache, and the new entries to add.
 
-    The flow group of an item, such as a port, is skipped if the item is still the same Python object.
+    Unchanged objects, such as ports, keep their cached flows. Objects are compared by identity.
     """
     removed, added = list(alone), [part for part in now if isinstance(part, Part)]
     new_items = _group_items(now)
@@ -136,7 +135,7 @@ def _group_items(asked: Iterable[Part | Parts]) -> Items:
 
 
 def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
-    """Return both sequences without their common prefix and suffix. Usually only one item remains."""
+    """Remove the common prefix and suffix of two sequences, and return what remains of each."""
     begin = _common_prefix_length(some, others)
     some, others = some[begin:], others[begin:]
     end = _common_prefix_length(some[::-1], others[::-1])

@@ -29,10 +29,9 @@ from vswitchctl.topology.graph.paths import Neighbour, forwarding, wires
 class Site(NamedTuple):
     """The runtime data that this host needs to calculate the forwarding paths of a topology.
 
-    - `bridges` contains this host's Open vSwitch bridges.
-    - `vnis` maps each network to its VNI.
+    - `bridges` names this host's Open vSwitch bridges.
     - `failed` contains the broken tunnels of all hosts.
-    - `between` lists the extra bridges that migrating VMs need, as (interface, bridge) pairs.
+    - `between` pairs each interface of a migrating VM with its bridge on the VM's previous or next host.
     """
 
     bridges: frozenset[str]
@@ -147,7 +146,7 @@ def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
     return _edge_membership(plan.tags[network], vid, learn_limit(plan.topology, end))
 
 
-@lru_cache(maxsize=4096)  # The cache lets most ports of a network share one `Membership` object.
+@lru_cache(maxsize=4096)  # The cache lets ports with equal settings share one object.
 def _edge_membership(tag: int, vid: int | None, limit: int) -> Membership:
     return Membership(tag, vid, flood=True, learn=limit > 0, limit=limit)
 

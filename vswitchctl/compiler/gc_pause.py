@@ -17,29 +17,29 @@ T = TypeVar("T")
 
 
 MIN_OBJECTS_TO_FREEZE = 10_000
-"""If a call creates at least this many objects, they are exempted from garbage collection.
+"""If a function creates at least this many objects, the garbage collector stops scanning them.
 
-Scanning so many objects causes noticeable pauses. With 500 ports, a single collection stopped every thread
-for 70 ms, and delayed every 25th new port.
+Scanning these objects would cause noticeable pauses. In a topology with 500 ports, one scan stopped all
+threads for 70 ms, and every 25th new port was delayed.
 """
 
 
 LONG = 0.05
-"""A call that takes at least this many seconds is assumed to have created many objects.
+"""A function that runs for at least this many seconds is assumed to have created many objects.
 
-The garbage collector's own counter is not sufficient, because it subtracts the freed objects. The counter
-hardly rises if a large result replaces an equally large old result.
+The garbage collector's object counter is not a reliable sign. The counter hardly rises if the function frees
+as many objects as it creates.
 """
 
 
 CHECKED = 100
-"""The number of `gc.freeze` calls between two checks of how many objects are frozen.
+"""The objects that are exempt from garbage collection are counted once per this many freezes.
 
-The check is rare, because counting a million objects takes about 10 ms.
+Counting after every `gc.freeze` call would be slow: a million objects take about 10 ms.
 """
 
 GROWTH = 1.25
-"""A full garbage collection runs when the number of frozen objects has grown by this factor.
+"""A full garbage collection runs when the number of long-lived objects has grown by this factor.
 
 Python uses the same rule for its oldest generation (`long_lived_pending` in CPython's gcmodule.c).
 """
@@ -65,7 +65,7 @@ class _Pause:
             self._running += 1
 
     def __exit__(self, *_: object) -> None:
-        try:  # Call `_freeze` without the lock, because a finalizer may wait for a thread that needs it.
+        try:  # Do not hold `self._lock` during garbage collection, because a finalizer could deadlock.
             if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or monotonic() - self._began >= LONG:
                 self._freeze()
         finally:
@@ -75,10 +75,10 @@ class _Pause:
                     gc.enable()
 
     def _freeze(self) -> None:
-        """Exempt all existing objects from garbage collection, and occasionally run a full collection.
+        """Exempt all existing objects from routine garbage collection.
 
-        The full collection runs when the number of exempt objects has grown by the factor `GROWTH`. Without
-        it, each topology change would leak reference cycles, such as the objects of the current API request.
+        Some of these objects become garbage later, such as the objects of the current API request. To prevent
+        a memory leak, this method occasionally runs a full collection.
         """
         gc.freeze()
         self._freezes += 1
@@ -93,16 +93,15 @@ _PAUSE = _Pause()
 
 
 def without_collecting(function: Callable[P, T]) -> Callable[P, T]:
-    """Decorate a function so that the cyclic garbage collector is paused while the function runs.
+    """Decorate a function so that Python's garbage collector is paused while the function runs.
 
-    Use this decorator for a function that creates about a million small, long-lived objects without reference
-    cycles. Repeated collections would take a third of such a function's time.
+    Use this decorator if a function creates about a million long-lived objects without reference cycles.
+    Garbage collection would otherwise take a third of the function's time.
 
-    If the function creates many objects, they are also exempt from later collections, which would stop all
-    threads for a second. Reference counting still frees these objects.
+    Later collections skip the new objects too, because scanning them would stop all threads for a second.
+    Reference counting still frees the objects.
 
-    If the previous call was slow, existing garbage is collected before the function runs. At that time the
-    collector has only a few young objects to examine.
+    If the function was slow last time, existing garbage is collected first, while collecting is still cheap.
     """
     was_long = False
 

@@ -30,7 +30,7 @@ POLICY = Value[Topology]("policy")
 TUNNEL_ENDS = Value[tuple[TunnelEnds, ...]]("tunnel ends", compare=True)
 """This compiler input holds this host's tunnel endpoints for all topologies."""
 
-# The following inputs describe a stored topology. The class `Stored` documents each input.
+# The following compiler inputs come from the topology's record in the database (class `Stored`).
 TOPOLOGY = Value[Topology]("topology")
 HOME_HOST = Value[str]("home", compare=True)
 TAGS = Value[Mapping[str, int]]("tags", compare=True)
@@ -52,7 +52,7 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
     FORMER_BRIDGES,
 )
 
-# The following inputs describe the host's observed state. The class `Facts` documents each input.
+# The following compiler inputs describe the observed state of this host (class `Facts`).
 OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")
@@ -80,7 +80,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
 
 
 def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Facts) -> None:
-    """Copy fields of `source` into the compiler's cache. Each input's name is the field to copy."""
+    """Set each of the given compiler inputs from the attribute of `source` that has the same name."""
     for value in inputs:
         cache.set(value, getattr(source, value.name))
 
@@ -138,7 +138,10 @@ def device_facts(
     moved: frozenset[str],
     uses: Mapping[str, DeviceUse],
 ) -> Facts:
-    """Return only the host state that affects this topology's devices, without the state of VMs."""
+    """Return the host data that is needed to compile a topology's devices, such as its uplink NICs.
+
+    The result contains no data about VMs.
+    """
     uplinks = [node for name, node in all_uplinks.items() if name in local.nodes]
     names = {device for node in uplinks for device in node.interfaces}
     shared = {device for node in uplinks if node.shared_with_host for device in node.interfaces}

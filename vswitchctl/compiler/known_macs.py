@@ -25,10 +25,9 @@ class MacTable(NamedTuple):
 
 
 class _NetworkView(NamedTuple):
-    """The interfaces of one network, with the next hop from one bridge to each interface.
+    """A table that shows how one bridge reaches each interface of a network.
 
-    The lists have one entry for each interface. `peers` holds the next hops. The next hop to a directly
-    attached interface is the interface itself.
+    `peers[i]` is the next hop to the interface `ends[i]`. A directly attached interface is its own next hop.
     """
 
     tag: int
@@ -120,10 +119,10 @@ def _endpoint_table(
     needs_addresses: bool,
     shared: SharedRanges,
 ) -> MacTable:
-    """Return the MAC and IP address entries of one interface on a bridge.
+    """Return the static MAC and IP address entries that a bridge needs to reach one interface.
 
-    During live migration, the bridge may have a port for a VM that runs on another host. `direct_ofport` is
-    then the number of that port.
+    During live migration, a VM on another host may also have a port on this bridge. `direct_ofport` is the
+    OpenFlow number of that local port.
     """
     mac, owner = endpoint.mac, endpoint.owner
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()

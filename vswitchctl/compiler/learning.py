@@ -22,15 +22,15 @@ def learn_limit(topology: Topology, towards: str) -> int:
 
 
 def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[str, int]:
-    """Return the total number of MAC addresses that the ports of each network may learn.
+    """Return the MAC learning limit of each network, which is the sum of the limits of its ports.
 
-    The total is the learning limit for links between bridges. `ends` contains the topology's interfaces.
+    This network-wide limit applies to the links between bridges.
     """
     limits: dict[str, int] = defaultdict(int)
     for end in ends.values():
         limits[end.interface.network] += end.learned
     for node in topology.nodes.values():
-        # Compare the type directly, because `isinstance` is slow for nodes of other types.
+        # Use `type`, because `isinstance` is slow when the node's class does not match.
         if type(node) is LinuxBridge:
             limits[node.network] += node.learn_limit
         elif type(node) is Uplink:
@@ -43,7 +43,7 @@ def learning_networks(topology: Topology) -> frozenset[str]:
     """Return the networks that need MAC learning because they include a Linux bridge or an uplink."""
     networks = set[str]()
     for node in topology.nodes.values():
-        # Compare the type directly, because `isinstance` is slow for nodes of other types.
+        # Use `type`, because `isinstance` is slow when the node's class does not match.
         if type(node) is LinuxBridge:
             networks.add(node.network)
         elif type(node) is Uplink:

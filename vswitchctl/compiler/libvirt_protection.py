@@ -18,9 +18,10 @@ NEXT_START_WARNING = (
     "declare equivalent protection in the topology for each libvirt feature that the NIC uses "
     "(network filter, port isolation, rate limit)"
 )
-"""The warning for a connected NIC whose libvirt filter, isolation or rate limit has no effect.
+"""This text warns that a VM's NIC will not be connected to Open vSwitch after the VM restarts.
 
-When the VM restarts, the daemon refuses to connect the new TAP device to Open vSwitch.
+The reason is that the NIC relies on a libvirt filter, port isolation or rate limit. These libvirt features do
+not work on Open vSwitch.
 """
 
 
@@ -83,7 +84,10 @@ def join_sentences(sentences: Iterable[str]) -> str:
 
 
 def find_unprotected_interfaces(topology: Topology, vms: VmFacts) -> Iterator[tuple[str, LostProtection]]:
-    """Yield (VM interface, protection) for each libvirt protection that is lost on Open vSwitch."""
+    """Yield the VM interfaces whose libvirt filter, port isolation or rate limit has no effect.
+
+    Each result contains the name of the interface and a description of the problem.
+    """
     if not any(vif.filter or vif.isolated or vif.outbound for vif in vms.vifs.values()):
         return
     for link in topology.links:

@@ -1,8 +1,7 @@
 """Extend the networks of a migrating VM to the bridges of both hosts, so that no packet is lost.
 
-Other hosts learn of the switchover with a short delay. In the meantime, the source host redirects their
-packets to the VM. The destination host therefore accepts packets from the source host, both before and after
-the VM arrives.
+For a short time after the VM has moved, other hosts still send its packets to the old host. The old host
+forwards these packets, so the new host must accept them.
 """
 
 from __future__ import annotations
@@ -14,11 +13,12 @@ from vswitchctl.model.topology import Topology, Vm, split_end
 def find_migration_bridges(
     topology: Topology, wiring: Wiring, former: frozenset[tuple[str, str]]
 ) -> frozenset[tuple[str, str]]:
-    """Return the additional bridges that migrating VMs need, as (interface, bridge) pairs.
+    """Return the additional bridges that must carry the networks of migrating VMs.
 
-    There are two cases:
-    - A local bridge has a port for a VM that runs on another host.
-    - A local VM has migrated here from a remote bridge. `former` lists these remote bridges.
+    Each result is a pair (VM interface, bridge). There are two cases:
+
+    - The VM runs on another host, but has a port on a local bridge. The local bridge is returned.
+    - The VM has migrated to this host. The bridge on its former host is returned.
     """
     vms = {name for name, node in topology.nodes.items() if type(node) is Vm}
     if not vms:

@@ -6,7 +6,10 @@ from collections.abc import Iterable, Iterator
 
 
 def port_masks(ports: Iterable[int | str]) -> Iterator[tuple[int, int]]:
-    """Yield (value, mask) pairs that match exactly the given ports. A port range needs at most 30 pairs."""
+    """Yield (value, mask) pairs that match exactly the given layer 4 ports and port ranges.
+
+    One range needs at most 30 pairs.
+    """
     spans = sorted(tuple(int(bound) for bound in str(port).split("-")) for port in ports)
     merged: list[list[int]] = []
     for span in spans:

@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NO_FEATURE_RESULTS, Switch, SwitchNetwork, SwitchPort
 
 _BridgeValues = Mapping[str, Mapping[str, Any]]
-"""Per-bridge data, read as `values[name][bridge]`. The name is a `Switch` field or a feature."""
+"""The data that features have calculated for each bridge, read as `values[data_name][bridge]`."""
 
 
 @step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))
@@ -88,7 +88,7 @@ def switches_for_meters(
     results: Mapping[str, Mapping[str, Any]],
     feature_fields: _BridgeValues,
 ) -> tuple[Switch, ...]:
-    """Return a description of each declared bridge, with the data needed to compile its meters."""
+    """Describe the ports, networks and MAC addresses of each bridge, as input for compiling meters."""
     return tuple(
         Switch(
             bridge,

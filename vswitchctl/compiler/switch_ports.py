@@ -1,4 +1,4 @@
-"""Describe each bridge port for the OpenFlow apps, once the port has an OpenFlow port number."""
+"""Collect the settings of each bridge port, from which the port's OpenFlow flows are generated."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ from vswitchctl.model.switch import Membership, SwitchPort, VlanHandover
 from vswitchctl.model.topology import Uplink
 
 PortNumbers = Mapping[tuple[str, str], int]
-"""The OpenFlow number of each port, keyed by (bridge, connected interface or switch)."""
+"""The OpenFlow number of each bridge port.
+
+A port is identified by its bridge and its neighbour, for example ('br-a', 'web1:eth0').
+"""
 
 
 @step(host_wiring, own_ofports, compare=True)
@@ -39,7 +42,10 @@ def numbers_towards(numbers: PortNumbers, bridge: str, peers: Iterable[str]) -> 
 
 @step(host_wiring, own_ofports)
 def pending_ports(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[Owner, str]:
-    """Explain for each unusable port why it was refused, or that it has no OpenFlow number yet."""
+    """Return an explanation for each bridge port that cannot be used yet.
+
+    Either the port has no OpenFlow port number, or its device is unsafe to attach.
+    """
     waiting = "Open vSwitch has not assigned an OpenFlow port number to port '{}' of bridge '{}'"
     keys = (*wiring.ports.values(), *(ports.far for ports in wiring.vlans.values()))
     reasons = {

@@ -1,8 +1,8 @@
-"""Detect uplinks that would disconnect the host from a network device that the host itself uses.
+"""Check whether using a NIC as an uplink would cut off the host's own network connection.
 
-A port of the kernel datapath passes all received frames to its bridge. The host's IP address on that device
-therefore becomes unreachable (openvswitch/ovs, Documentation/faq/issues.rst). This can end the SSH session in
-which the user runs `apply`. The userspace datapath is not affected, because it receives copies of the frames.
+On the kernel datapath, a NIC passes all received frames to its bridge. The host's IP address on that NIC
+therefore becomes unreachable (openvswitch/ovs, Documentation/faq/issues.rst). This can end the user's SSH
+session. The userspace datapath is not affected, because it receives copies of the frames.
 """
 
 from __future__ import annotations
@@ -99,9 +99,9 @@ def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict |
 
 
 def find_unsharing_conflict(port: KernelUplink, moved: Collection[str]) -> UplinkConflict | None:
-    """Return an error if removing `shared_with_host` from an uplink would disconnect the host.
+    """Return an error if turning off an uplink's option `shared_with_host` would disconnect the host.
 
-    `moved` contains the NICs that the host currently uses through a port of a vswitchctl bridge.
+    `moved` names the NICs that the host currently shares with a bridge.
     """
     device = port.device
     if device not in moved or port.uplink.shared_with_host:

@@ -80,13 +80,15 @@ def explain_unenforced_policy(topology: Topology, end: str, vif: Vif) -> str:
 def find_tap_mismatches(
     domains: ObservedDomains, netlink: ObservedNetlink
 ) -> tuple[frozenset[str], frozenset[str]]:
-    """Compare the kernel's TAP devices with the TAP devices that libvirt reports.
+    """Find the TAP devices about which the kernel and libvirt disagree.
 
-    Return two sets: the TAP devices that belong to no running VM, and the UUIDs of running VMs that lack a
-    TAP device.
+    Return two sets:
 
-    libvirt reports a VM only after the VM has started. The TAP devices exist earlier, and they disappear
-    without an event if the start fails.
+    - The TAP devices that belong to no running VM.
+    - The UUIDs of running VMs whose TAP device is missing.
+
+    For example, the TAP devices of a starting VM exist before libvirt reports the VM. If the start fails,
+    they disappear without a libvirt event.
     """
     devices = {
         interface.device: domain.uuid
@@ -100,10 +102,10 @@ def find_tap_mismatches(
 
 
 def names_other_network(topology: Topology, interface: Interface | None, source: str | None) -> bool:
-    """Check whether a NIC's libvirt XML names a different network than the database records.
+    """Check whether a VM's NIC has been moved to another libvirt network since it joined the topology.
 
-    The check applies only to NICs that were added to the topology through a libvirt network. `source` is the
-    network name in the XML, or None if the XML is unknown.
+    `source` is the network name in the NIC's current XML, or None if the XML is unknown. The result is always
+    False for a NIC that the topology file declares.
     """
     if source is None or not isinstance(interface, JoinedInterface):
         return False
@@ -113,12 +115,13 @@ def names_other_network(topology: Topology, interface: Interface | None, source:
 def moved_taps(
     domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> frozenset[tuple[str, str]]:
-    """Return each TAP device that was moved to another bridge, with its new bridge.
+    """Return the TAP devices that another program has moved, as (device, new bridge) pairs.
 
-    `virsh update-device --live` can move a TAP device without a libvirt event (qemuDomainUpdateDeviceFlags in
-    src/qemu/qemu_driver.c). To detect the move, the daemon records the original bridge of each TAP device
-    that it manages. An unmanaged TAP device is reported only if it has moved into a libvirt network that
-    vswitchctl created.
+    This check is needed because `virsh update-device --live` can move a TAP device without a libvirt event
+    (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c).
+
+    The check covers the TAP devices that the daemon manages, and devices that have moved into one of
+    vswitchctl's libvirt networks.
     """
     moved = set[tuple[str, str]]()
     for device, tap in netlink.owned.taps.items():
@@ -136,7 +139,10 @@ def moved_taps(
 
 
 def _is_detoured(netlink: ObservedNetlink, device: str) -> bool:
-    """Check whether a TAP device is in a helper Linux bridge that exists to complete checksums."""
+    """Check whether a TAP device reaches Open vSwitch through its own Linux bridge and veth pair.
+
+    This detour makes the kernel fill in the TCP and UDP checksums of the VM's packets.
+    """
     marked = netlink.owned.taps.get(device)
     bridge = netlink.owned.linux_bridges.get(marked.master) if marked is not None else None
     return marked is not None and bridge is not None and bridge.owner == marked.owner
@@ -208,8 +214,8 @@ class _NicLocator:
     def _is_isolated(self, domain: Domain, interface: DomainInterface) -> bool:
         """Check whether the user has enabled port isolation in the libvirt XML of a NIC.
 
-        Return False in libvirt networks that vswitchctl created. These networks isolate every TAP device
-        automatically until the daemon connects the device.
+        vswitchctl's own libvirt networks isolate every new TAP device automatically. This automatic isolation
+        does not count.
         """
         return ISOLATED in interface.port.split() and not self._is_in_own_network(domain, interface)
 
@@ -240,18 +246,21 @@ class _NicLocator:
         )
 
     def _original_bridge(self, interface: DomainInterface) -> str:
-        """Return the Linux bridge and port settings to restore when the daemon releases a TAP device."""
+        """Return the Linux bridge and the bridge port settings that libvirt chose for a TAP device.
+
+        The daemon restores both when it stops managing the device.
+        """
         if interface.virtualport == "openvswitch":
             return ""
         if interface.bridge and interface.bridge == self._master(interface.device):
-            # Prefer the current bridge, because the NIC may have moved since the daemon recorded its bridge.
+            # Use the TAP device's current bridge, because the bridge name saved earlier may be outdated.
             return _with_settings(interface.bridge, interface.port)
         return self._former_bridge(interface.device, interface.port) or self._declared_bridge(interface)
 
     def _is_taken(self, device: str) -> bool:
-        """Check whether the daemon has removed a TAP device from its original Linux bridge.
+        """Check whether the daemon has taken over a VM's TAP device to connect it to Open vSwitch.
 
-        The result does not depend on whether the device's Open vSwitch port still exists.
+        The result stays true if the device's Open vSwitch port is deleted.
         """
         marked = self._netlink.owned.taps.get(device)
         return marked is not None and (not marked.master or self._detoured(device))
@@ -263,25 +272,28 @@ class _NicLocator:
         return "" if self._detoured(device) else self._netlink.taps[device]
 
     def _former_bridge(self, device: str, port: str | None = None) -> str:
-        """Return the Linux bridge that a TAP device was in before the daemon took over the device.
+        """Return the Linux bridge that a TAP device was in before the daemon moved the device.
 
-        If the daemon does not manage the device yet, return the current bridge. `port` contains the settings
-        of the bridge port, or is None if libvirt is unreachable.
+        If the daemon has not moved the device, return its current bridge. If `port` is given, append these
+        bridge port settings to the name of the bridge.
         """
         marked = self._netlink.owned.taps.get(device)
         former = self._netlink.taps[device] if marked is None else marked.former
         return former if port is None else _with_settings(former.partition(" ")[0], port)
 
     def _declared_bridge(self, interface: DomainInterface) -> str:
-        """Return the Linux bridge and port settings from a NIC's XML, or '' if the bridge does not exist."""
+        """Return the Linux bridge and the bridge port settings that a NIC's libvirt XML specifies.
+
+        Return an empty string if that bridge does not exist.
+        """
         exists = interface.bridge in self._netlink.foreign_bridges
         return _with_settings(interface.bridge, interface.port) if exists else ""
 
     def remembered(self, reason: str) -> dict[VifKey, Vif]:
-        """Reconstruct the NICs from the metadata on Open vSwitch ports, for use while libvirt is down.
+        """Identify the NICs of VMs from the metadata on Open vSwitch ports, while libvirt is down.
 
-        Ports survive a reboot, but the name of a TAP device may then be reused for another VM. A port is
-        therefore trusted only if its TAP device is still labelled as managed by the daemon.
+        Only TAP devices that the daemon currently manages are included. A port that is left over from before
+        a reboot could otherwise be matched with another VM's TAP device of the same name.
         """
         vifs = {}
         for device, marks in self._port_marks.items():
@@ -318,5 +330,5 @@ class _NicLocator:
 
 
 def _with_settings(bridge: str, port: str) -> str:
-    """Join the name of a Linux bridge and the settings of a bridge port. Return '' if there is no bridge."""
+    """Return the string '<bridge name> <port settings>', or '' if the bridge name is empty."""
     return f"{bridge} {port}".rstrip() if bridge else ""

@@ -13,9 +13,9 @@ from vswitchctl.topology.graph.mtu import network_mtus
 
 
 class VmNic(NamedTuple):
-    """A VM's NIC, as both the topology and libvirt describe it.
+    """A VM's NIC, with its description in the topology and its description in libvirt.
 
-    `own_network` is the NIC's libvirt network if vswitchctl created that network, and otherwise None.
+    `own_network` is set only if the NIC uses a libvirt network that vswitchctl created.
     """
 
     entity: str
@@ -44,12 +44,12 @@ def vm_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
 
 
 def running_nics(topology: Topology, domains: ObservedDomains) -> Iterator[VmNic]:
-    """Yield the NICs of a topology whose VMs are active on this host."""
+    """Yield the NICs of the topology's running VMs on this host."""
     return (vm for vm in vm_nics(topology, domains) if vm.domain.active)
 
 
 def running_nic_mtus(topology: Topology, domains: ObservedDomains) -> Iterator[tuple[VmNic, int]]:
-    """Yield each running NIC with the MTU that it needs, which is the largest MTU of its networks."""
+    """Yield each NIC of a running VM with its required MTU, the largest MTU of the NIC's networks."""
     running = [vm for vm in running_nics(topology, domains) if vm.nic.device]
     mtus = network_mtus(topology) if running else {}
     for vm in running:

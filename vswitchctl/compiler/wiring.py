@@ -79,9 +79,9 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
 def compile_tunnel_ends_and_uplinks(
     topology: Topology, facts: Facts, home: str
 ) -> tuple[TunnelEnds | None, tuple[KernelUplink, ...]]:
-    """Return a topology's tunnel endpoints on this host, and its uplinks on the kernel datapath.
+    """Return the tunnel endpoints and the uplinks that a topology needs on this host.
 
-    If the topology declares neither hosts nor uplinks, nothing needs to be compiled.
+    Only uplinks on the kernel datapath are included.
     """
     if not topology.hosts and Uplink not in set(map(type, topology.nodes.values())):
         return None, ()

@@ -24,9 +24,9 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Uplink
 
 HOST_END = "{} host"
-"""The name template for the host's own endpoint on a bridge, used if the host shares an uplink.
+"""If the host shares an uplink NIC with a bridge, the host becomes an endpoint with this name.
 
-The placeholder is the uplink's name. The result cannot collide with the name of a node.
+For example, the name is 'lan0 host' for the uplink 'lan0'. It cannot collide with the name of a node.
 """
 
 VLAN_HEADER = 4
@@ -36,8 +36,8 @@ VLAN_HEADER = 4
 class VlanPorts(NamedTuple):
     """The bridge ports that implement one VLAN subinterface of a VM's NIC.
 
-    - `device` is the port of the NIC, which carries tagged frames.
-    - `far` is the peer of the patch port that represents the subinterface. Both are on the same bridge.
+    Tagged frames from the VM arrive on the port `device`. The bridge sends them out through the patch port
+    `far`. They then re-enter the same bridge on the subinterface's own port.
     """
 
     device: PortKey
@@ -47,16 +47,13 @@ class VlanPorts(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Wiring:
-    """The devices and ports that one topology needs on this host.
+    """The kernel devices and the Open vSwitch bridges and ports that a topology needs on this host.
 
-    - `netlink` and `ovs` contain the resources of the kernel and of Open vSwitch.
-    - `ports` contains each port, keyed by (bridge, connected endpoint or switch).
-    - `remarks` contains status reports, for example for NICs that have no port.
-    - `vlans` contains the ports of each VLAN subinterface.
-    - `ends` describes this host's tunnel endpoints, if it needs any.
+    - `ports` finds a port by its bridge and its neighbour, for example ('br-a', 'web1:eth0').
+    - `remarks` contains status messages for the user.
+    - `ends` describes this host's tunnel endpoints.
     - `refused` explains why an uplink or a NIC is unsafe to attach.
-    - `uplinks` lists the uplinks on the kernel datapath, including refused uplinks.
-    - `bonds` contains the bond port of each bonded uplink. A bond port is on a separate bridge.
+    - `uplinks` lists all uplinks on the kernel datapath, whether or not they are safe to attach.
     """
 
     netlink: NetlinkState
@@ -159,5 +156,5 @@ class WiringBuilder:
         return self.trunk_mtu
 
     def device_name(self, end: str, other: str) -> str:
-        """Return the name of the network device on the link from the node `end` to the node `other`."""
+        """Return the name of the veth device or patch port that connects a node to its neighbour."""
         return device_name(self.topology.name, other, end)

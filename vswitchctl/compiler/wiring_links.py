@@ -38,8 +38,9 @@ from vswitchctl.model.topology import (
 def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
     """Return how a link is implemented: as 'veth', 'patch', 'uplink', 'tap' or 'vlan'.
 
-    A link of kind 'auto' uses patch ports if it connects two bridges with the same datapath type. A VLAN
-    interface of a namespace gets its own veth pair, so that the kernel does not need the 8021q module.
+    By default, patch ports connect two bridges that have the same datapath type.
+
+    A VLAN interface in a namespace uses a veth pair, so the 8021q kernel module is not needed.
     """
     first, second = (topology.nodes[split_end(end)[0]] for end in link.ends)
     if link.kind == "vlan":
@@ -145,7 +146,7 @@ def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
 
 
 def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark) -> None:
-    """Record that a link and its interface cannot work, because the linked device does not exist."""
+    """Record that a link cannot work because it leads to a missing device, such as a Linux bridge."""
     builder.remarks[owner] = missing
     for end in link.ends:
         if builder.topology.interface(end) is not None:

@@ -21,7 +21,7 @@ from vswitchctl.topology.queries.routing import default_gateways, find_off_prefi
 
 def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
     owner = Owner(builder.topology.name, f"nodes/{name}")
-    # Test for a namespace first. Most nodes are namespaces, and a failing `isinstance` check is slow.
+    # Handle namespaces first, because they are the most common nodes and each failed type check is slow.
     if isinstance(node, Namespace):
         _add_namespace(builder, name, node, owner)
     elif isinstance(node, Bridge):

@@ -64,9 +64,9 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
 
 
 def _bridge_after_release(vif: Vif, wanted: str) -> str:
-    """Return the Linux bridge to which a TAP device goes back when the daemon releases the device.
+    """Return the Linux bridge to which a TAP device goes back when the daemon stops managing it.
 
-    This is the original bridge, unless libvirt has since moved the device to another bridge.
+    This is the bridge to which libvirt most recently attached the device.
     """
     is_unmoved = vif.master in ("", wanted, vif.linux_bridge.partition(" ")[0])
     return vif.linux_bridge if is_unmoved else vif.master
@@ -90,7 +90,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
-            # The NIC has moved to another network, and gets no port until the database records the move.
+            # libvirt has moved the NIC to another network, so disconnect it until the database is updated.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
@@ -108,7 +108,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
 
 
 def _describe_lost_protection(builder: WiringBuilder, end: str, vif: Vif) -> str:
-    """Describe the libvirt protections that a NIC or its VLAN interfaces lose on Open vSwitch."""
+    """Return a warning if a NIC uses libvirt features, such as filters, that Open vSwitch bypasses."""
     descriptions = (
         describe_losses(lost_protection(builder.topology, name, vif)) for name in (end, *builder.tagged[end])
     )
@@ -137,7 +137,7 @@ def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
 
 
 def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, lost: str) -> None:
-    """Record the status of a NIC's link and interface, for example if the NIC has no port."""
+    """Record the problems of a VM's NIC, so that they appear in the status of the topology."""
     if vif.status != "in-sync":
         builder.remarks[link] = Remark(vif.status, vif.reason)
     interface = builder.topology.interface(end)
@@ -152,7 +152,7 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
 def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: str) -> Remark | None:
     """Return the status and the warnings of a NIC, or None if there is nothing to report.
 
-    `lost` describes the libvirt protections that the NIC has lost or would lose on Open vSwitch.
+    `lost` is a warning about libvirt features, such as network filters, that do not work on Open vSwitch.
     """
     unprotected = explain_unenforced_policy(builder.topology, end, vif)
     if unprotected:

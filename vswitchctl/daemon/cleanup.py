@@ -31,7 +31,8 @@ NO_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 def delete_networks(settings: Settings) -> list[str]:
     """Delete all network objects that vswitchctl owns, and return a message for each failure.
 
-    The daemon must be stopped. This function may start a private Open vSwitch, which the caller must stop.
+    Stop the daemon first. If Open vSwitch is not running, this function starts an instance, and the caller
+    must stop that instance afterwards.
     """
     settings.make_directories()
     has_switch, has_libvirt = _start_switch(settings), _can_load_libvirt()
@@ -43,7 +44,7 @@ def delete_networks(settings: Settings) -> list[str]:
 
 
 def _start_switch(settings: Settings) -> bool:
-    """Start a private Open vSwitch unless the system's Open vSwitch is running.
+    """Start vswitchctl's own instance of Open vSwitch, unless the system's instance is running.
 
     Return False if Open vSwitch is not installed.
     """
@@ -97,7 +98,10 @@ def _delete_with_loop(settings: Settings) -> list[str]:
 
 
 def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevices) -> list[str]:
-    """Delete the devices without the reconcile loop, which needs both Open vSwitch and libvirt's library."""
+    """Delete vswitchctl's network devices on a host that lacks Open vSwitch or the libvirt library.
+
+    The reconcile loop normally deletes the devices, but it cannot run on this kind of host.
+    """
     ServiceDriver().retire(())
     with ExitStack() as stack:
         netlink = stack.enter_context(closing(NetlinkDriver()))
@@ -118,7 +122,8 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
 def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
     """Delete the libvirt networks that vswitchctl created and that no VM uses.
 
-    Return the devices that still need a packet filter.
+    Return the remaining libvirt bridges and TAP devices. They still need the packet filters that protect the
+    host from VMs.
     """
     from vswitchctl.drivers.libvirt import LibvirtDriver
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks

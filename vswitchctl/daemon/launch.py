@@ -142,11 +142,13 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
 
 
 def _find_service(settings: Settings) -> Service | None:
-    """Return the systemd service that this command should control, if there is such a service.
+    """Return the daemon's systemd service, or None if the daemon should be controlled directly.
 
-    Return None if the service is not installed, if `up` started the daemon directly, or if the environment
-    selects another `run_dir`. Raise UserError if the environment overrides other settings, because the
-    service would ignore them.
+    The service is not used if `vswitchctl up` started the daemon without systemd, or if an environment
+    variable overrides `run_dir`.
+
+    Raise UserError if an environment variable overrides any other setting. The service would ignore that
+    variable.
     """
     if read_pid(_pidfile(settings), "vswitchctl") is not None:
         return None
@@ -239,10 +241,9 @@ def _last_line(log: Path) -> str:
 
 
 def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore) -> None:
-    """Stop the daemon, and then the servers that `up` started.
+    """Stop the daemon, and the database and Open vSwitch processes that `vswitchctl up` started.
 
-    By default, devices and namespaces remain for the next `up`. With `purge`, delete the networks of all
-    topologies before stopping the servers, and then delete the databases and logs.
+    By default, devices and namespaces remain. If `purge` is true, delete all networks, databases and logs.
     """
     embedded = Embedded(settings)
     if purge:
@@ -261,7 +262,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
             report(f"left as it is: {reason}")
             tell(f"Left unchanged: {reason}")
         if not system_ovs_running(settings):
-            # If the clean-up left an uplink port behind, the host's traffic may still need the switch.
+            # If an uplink could not be deleted, stopping Open vSwitch might still disconnect the host.
             _check_host_stays_connected()
         (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
     report("databases and switch")
@@ -299,7 +300,10 @@ def stop_daemon(settings: Settings, report: Report = _ignore, tell: Report = _ig
 def _report_stopped(
     settings: Settings, before: dict[str, int | None], had_daemon: bool, tell: Report
 ) -> None:
-    """Report which servers `down` stopped. `before` holds the previous process ID of each server."""
+    """Tell the user which processes `vswitchctl down` has stopped.
+
+    `before` holds the process IDs from before the command ran.
+    """
     if any(before[name] for name in OVS_PROCESSES):
         tell("Stopped the private Open vSwitch.")
     if before["intent"] is not None:
@@ -314,9 +318,10 @@ def _report_stopped(
 
 
 def _seal_kernel_ports() -> None:
-    """Install packet filters on the kernel datapath's ports before Open vSwitch is stopped.
+    """Add drop filters to the bridge ports, so that the host stays protected after Open vSwitch stops.
 
-    Stopping the Open vSwitch instance that vswitchctl started deletes the datapath.
+    Stopping vswitchctl's own Open vSwitch deletes the kernel datapath. Without the filters, frames from the
+    ports would then reach the host's IP stack.
     """
     if Path("/sys/class/net/ovs-system").exists():
         # This import is local because it is slow and only this function needs it.

@@ -1,4 +1,4 @@
-"""Create this host's reconcile loop and its drivers. The daemon and the clean-up code use both."""
+"""Create the reconcile loop, which keeps this host configured as its topologies declare."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ class ChangeNotifier:
         self._subscribers: tuple[Callable[[], None], ...] = ()
 
     def subscribe(self, wake: Callable[[], None]) -> None:
-        """Register a callback that runs after every change, except after changes of OpenFlow flows."""
+        """Register a callback that runs when the host's state or the configuration database changes.
+
+        Changes of OpenFlow flows do not trigger the callback.
+        """
         self._subscribers += (wake,)
 
     def notify(self, bridge: str | None = None) -> None:

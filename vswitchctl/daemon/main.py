@@ -76,8 +76,7 @@ def run(settings: Settings, switch: Switch) -> None:
         reporter = stack.enter_context(closing(Reporter(store)))
         # The topologies are read from the database in the background while the OpenFlow apps load.
         apps = load_apps()
-        # Import the features' compiler modules before the reconcile thread starts.
-        # The reconcile thread must not import modules while the main thread imports the API.
+        # Import the features' compiler modules now, so that two threads never import at the same time.
         load_hooks(CompileHooks)
         acl_log = AclLog(store.read, journal=recorder.journal)
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
@@ -127,9 +126,10 @@ def run(settings: Settings, switch: Switch) -> None:
 
 
 def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
-    """Arrange for the embedded database server to be restarted if it exits. Return the restart log.
+    """Make sure that the embedded database server is restarted whenever it exits.
 
-    If `vswitchctl up` started the daemon, a separate supervisor process restarts the server instead.
+    Return the log in which the restarts are recorded. If `vswitchctl up` started the daemon, a separate
+    supervisor process already handles the restarts.
     """
     log = RestartLog(settings.run_dir)
     if embedded.serves_intent and not started_by_up():
@@ -153,10 +153,10 @@ def _listener_configs(settings: Settings) -> ListenerConfigs:
 def _run_reconcile_loop(loop: Loop) -> None:
     """Run the reconcile loop, and exit the process if the loop crashes.
 
-    Exiting lets the daemon be restarted, instead of appearing healthy while it does nothing.
+    Without the loop, the daemon would look healthy but do nothing. Exiting lets the daemon be restarted.
 
-    An exception during shutdown is only logged. It is expected if a reconcile pass outlasts `STOP_TIMEOUT`,
-    because the daemon then closes its connections.
+    A crash during shutdown is only logged, because the daemon may have closed connections that the loop was
+    still using.
     """
     try:
         loop.run()

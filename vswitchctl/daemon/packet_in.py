@@ -9,9 +9,9 @@ from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, answer
 
 
 def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
-    """Return a function that passes each packet-in message to the handler for the message's opcode.
+    """Return a function that passes each OpenFlow packet-in message to the right handler.
 
-    Messages with an unknown opcode are ignored.
+    Each message carries an opcode that identifies its handler. Messages with an unknown opcode are ignored.
     """
     handlers: dict[int, Answer] = {**answers_of(apps), Opcode.LOG: log_packet}
 

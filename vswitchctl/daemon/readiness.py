@@ -23,8 +23,7 @@ systemd sets the variable for a service with Type=notify.
 def started_by_up() -> bool:
     """Return whether the command `vswitchctl up` started this daemon.
 
-    If so, the command also starts a supervisor process. Call this function before `report_ready`, which
-    removes the environment variable that is checked here.
+    This function reads an environment variable that `report_ready` deletes, so call this function first.
     """
     return READY_FD in os.environ
 

@@ -33,15 +33,14 @@ The file is in `settings.run_dir`, so a reboot clears it together with the switc
 class Switch:
     """The OVSDB and OpenFlow connections to Open vSwitch, with a local copy of the installed flows.
 
-    To speed up the daemon's start, this class prefetches the flows of all managed bridges as soon as OVSDB is
-    connected. The prefetch is skipped if the reconcile loop has already taken over.
+    To speed up the daemon's start, this class begins to read the flows before the reconcile loop runs.
     """
 
     def __init__(self, settings: Settings, *, served: bool = True) -> None:
         """Open the connections to Open vSwitch.
 
-        Pass `served=False` if the connections are needed only to delete the host's networks. The object then
-        does not prefetch flows, record events or handle packet-in messages.
+        Clean-up code passes `served=False`, which disables flow prefetching, event recording and packet-in
+        handling.
         """
         self._served = served
         self.place = OvsLocator(settings)
@@ -50,7 +49,7 @@ class Switch:
         """The handler for packet-in messages. While the handler is None, the messages are dropped."""
         self._on_change: Callable[[str | None], None] | None = None
         self._lock = Lock()
-        # The lock delays the first OVSDB change callback until all attributes below are set.
+        # Hold `self._lock`, so that OVSDB callbacks wait until this object is fully initialised.
         with self._lock:
             self.ovs = OvsdbDriver(
                 self.place.remote,
@@ -68,18 +67,20 @@ class Switch:
             self.replica = FlowReplica(self.openflow)
 
     def hand_over(self, on_change: Callable[[str | None], None]) -> None:
-        """Stop prefetching flows, and report all later switch changes to the reconcile loop.
+        """Start reporting changes in Open vSwitch to the reconcile loop.
 
-        From now on, the loop's thread controls the flow cache. `on_change` receives a bridge name after a
-        flow change, and None after an OVSDB change. Earlier changes are not reported, because the first
-        reconcile pass checks everything.
+        `on_change` receives the bridge's name if flows change, and None if OVSDB changes. Earlier changes are
+        not reported, because the loop starts with a full check.
+
+        After this call, the loop's thread controls the flow cache, and this object no longer prefetches
+        flows.
         """
         with self._lock:
             self._on_change = on_change
 
     def close(self) -> None:
         """Close the connections to Open vSwitch, and stop their threads."""
-        # Disable the flow prefetch, which could otherwise still begin if the daemon failed to start.
+        # Prevent a background flow dump from starting while the connections are being closed.
         self.hand_over(lambda bridge: None)
         self.openflow.close()
         self.ovs.close()

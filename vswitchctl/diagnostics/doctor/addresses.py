@@ -1,4 +1,4 @@
-"""Report the host's IP addresses that are assigned to devices which receive no packets."""
+"""Report IP addresses of this host that are unreachable, such as an address on a bridge port."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _finding = partial(FindingView, area="paths", check="addresses", level="warning"
 
 
 class UnreachableAddresses(NamedTuple):
-    """A device whose IP addresses are unreachable.
+    """A warning that the host's IP addresses on a network device are unreachable.
 
-    `entity` names the topology node that owns the device, and `found` describes the problem.
+    `entity` names the affected bridge or uplink, and `found` is the text of the warning.
     """
 
     entity: str
@@ -42,13 +42,12 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 def find_unreachable_addresses(
     local: Topology, devices: Mapping[str, Device], kernel: set[str]
 ) -> Iterator[UnreachableAddresses]:
-    """Yield the devices of a topology on which a host IP address cannot receive packets.
+    """Yield a warning for each bridge or uplink that has an unreachable IP address of the host.
 
-    For example, vswitchctl sends no frames to the internal device of a bridge. An uplink on the kernel
-    datapath passes all frames to Open vSwitch instead of the host.
+    An address on a bridge's internal device is unreachable, because vswitchctl sends no frames there. An
+    address on an uplink is unreachable if the kernel datapath takes all of the uplink's frames.
 
-    - `local` is the topology, reduced to the nodes on this host.
-    - `kernel` names the bridges that use the kernel datapath.
+    `kernel` names the bridges that use the kernel datapath.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:

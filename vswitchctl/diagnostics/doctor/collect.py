@@ -71,10 +71,10 @@ DATABASE_TIMEOUT = scaled(3.0)
 class FactSources:
     """The data sources from which `vswitchctl doctor` reads the state of a host.
 
-    Each callback may raise VswitchctlError.
+    Most fields are functions, which may raise VswitchctlError.
 
-    - `counts` returns how many flows and meters other programs added to each bridge.
-    - `libvirt` maps each libvirt URI to its connection error, or to '' if libvirt replies.
+    - `counts` counts the flows and meters that other programs added to each bridge.
+    - `libvirt` holds the connection error for each libvirt URI, or '' if there is no error.
     """
 
     intent: Callable[[], Intent]
@@ -106,7 +106,7 @@ class Doctor:
         try:
             with loop.paused():  # Wait until the current reconcile pass ends or is reported as hanging.
                 pass
-        except Unreachable:  # The reconcile loop may be stuck in a driver, so read the host with new drivers.
+        except Unreachable:  # The reconcile loop hangs, so read the host's state over new connections.
             host_findings = diagnose_without_daemon(self._settings, "", has_health=True)
             return *hang_findings(loop), *compile_findings(loop), *host_findings
         host_findings = (
@@ -186,7 +186,7 @@ def diagnose_without_daemon(
 ) -> tuple[FindingView, ...]:
     """Run the checks of `vswitchctl doctor` directly on the host, without help from the daemon.
 
-    `daemon` is the error message that says why the daemon is unavailable, or '' if the daemon replies.
+    If the daemon could not be reached, pass the error message in the argument `daemon`.
     """
     with ExitStack() as stack:
         sources = _create_standalone_sources(settings, stack)
@@ -213,7 +213,10 @@ def _read_protections(settings: Settings, reads: FactSources) -> tuple[Protectio
 
 
 def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSources:
-    """Return callbacks that read the host's state without the daemon, and that connect on demand."""
+    """Return functions that read the host's state directly from the kernel and the databases.
+
+    No connection is opened until one of the functions is called.
+    """
 
     def intent() -> Intent:
         store = IntentDatabase(
@@ -246,7 +249,7 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
 
 @contextmanager
 def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
-    """Catch a read error and store it in `unknown`, so that the check is reported as skipped."""
+    """Catch and record an error while reading host data, so that `doctor` reports a skipped check."""
     try:
         yield
     except (VswitchctlError, OSError) as error:
@@ -355,7 +358,7 @@ def _read_foreign_facts(reads: FactSources, switch: SwitchFacts) -> ForeignFacts
 
 
 def _check_qdiscs(reads: FactSources) -> dict[str, bool]:
-    """Return, for each port with QoS queues, whether all of its devices have an HTB qdisc."""
+    """Check for each port with QoS queues whether the kernel has the HTB qdiscs that the queues need."""
     managed_ports = reads.ovs().owned.ports.items()
     ports = {key.name: spec.devices(key.name) for key, spec in managed_ports if spec.queues is not None}
     qdiscs = reads.qdiscs() if ports else {}

@@ -53,4 +53,7 @@ class DoctorHooks(Hooks):
     Checks find the ping results in `HostFacts.echoes`.
     """
     protected_bridges: Callable[[Intent, str], Mapping[str, Owner]] = lambda _intent, _host: {}
-    """This hook returns the externally created Linux bridges on which a filter must protect the host."""
+    """This hook lists Linux bridges, such as libvirt's, through which VMs could reach the host.
+
+    `vswitchctl doctor` checks that each of these bridges has a packet filter.
+    """

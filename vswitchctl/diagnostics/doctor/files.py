@@ -38,8 +38,8 @@ def _check_permissions(file: FileFact) -> FindingView | None:
             check="permissions", level="error", found=f"{file.path} belongs to user {file.uid}",
             remedy=f"change the owner: chown root {file.path}",
         )  # fmt: skip
-    # Read permission for non-root users is a problem only for database files.
-    # Connecting to a socket requires write permission (unix(7)).
+    # Non-root users must not be able to read the database files.
+    # A readable socket is harmless, because connecting requires write permission (unix(7)).
     # A readable directory is harmless, because its files have their own permissions.
     level = (
         "error"

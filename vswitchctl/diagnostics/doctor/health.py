@@ -23,9 +23,9 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "vm-interface": ("libvirt", "interfaces of VMs"),
     "vm-name": ("libvirt", "names of VMs"),
 }
-"""The category and check name that `vswitchctl doctor` prints for each kind of health report.
+"""The headings under which `vswitchctl doctor` prints the health of uplinks, tunnels and so on.
 
-A kind is not listed here if `vswitchctl doctor` has its own, more detailed check.
+A component is omitted here if `vswitchctl doctor` has a more detailed check for it.
 """
 
 

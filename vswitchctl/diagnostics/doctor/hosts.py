@@ -51,9 +51,9 @@ its networks, because their topologies would be missing.
 
 
 def describe_split_brain(followed: Mapping[str, tuple[str, str]]) -> str:
-    """Describe which hosts use which database cluster, or return '' if there is only one cluster.
+    """Return an error message if the hosts use separate database clusters, and otherwise ''.
 
-    `followed` maps each host name to a pair: the database that the host uses, and the host's address.
+    The argument has the form {host name: (database, host address)}.
     """
     clusters = group_hosts_by_cluster(followed)
     if len(clusters) < 2:
@@ -73,12 +73,10 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
 
 
 def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-    """Return the hosts that use each database cluster, by cluster UUID.
+    """Group the hosts by the UUID of their database cluster. Omit hosts whose cluster is unknown.
 
-    `followed` maps each host name to a pair: the database that the host uses, and the host's address.
-
-    A host that runs a database server reports the cluster's UUID. A client-only host reports the address of
-    its server instead, and counts towards that server's cluster. Hosts with an unknown cluster are omitted.
+    The argument has the form {host name: (database, host address)}. The database is given as a cluster UUID,
+    or as a server address if the host is only a database client.
     """
     clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)

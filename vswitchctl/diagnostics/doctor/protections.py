@@ -14,7 +14,7 @@ _finding = partial(FindingView, area="paths", check="host protection")
 def findings(protections: Sequence[ProtectionView]) -> Iterator[FindingView]:
     """Yield an error for each device or service that exposes the host to VMs or namespaces.
 
-    Yield only a warning if the protection could not be verified and there is a fix to suggest.
+    A device or service that could not be checked causes at most a warning.
     """
     for view in protections:
         if view.remedy:

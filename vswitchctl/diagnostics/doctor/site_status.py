@@ -29,14 +29,14 @@ def site_status(
 ) -> StatusView:
     """Return the combined status of all hosts.
 
-    - `parts` has one sync status for each pair of a topology and a reachable host.
+    - Each entry of `parts` says whether one host has applied one topology.
     - `silent_topologies` names the topologies that use an unreachable host.
     """
     faults = [view for view in health if view.is_fault]
     stopped_switches = {fault.host for fault in faults if fault.kind == "switch"}
     faulty_entities = {(fault.host, fault.topology, fault.entity) for fault in faults}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
-    # If dnsmasq fails to start, drop the report of `doctor`, which duplicates the health monitor's.
+    # Both `doctor` and the health monitor detect a failed dnsmasq, so remove the duplicate report.
     stopped_services = {
         (fault.host, process_name(f"{fault.topology}/{fault.entity}"))
         for fault in faults
@@ -90,7 +90,7 @@ def _sync_problems(
             (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
         )
         if part.status is not Status.IN_SYNC and not is_explained:
-            # A stale host gives the same reason for all of its topologies, so report the reason once.
+            # If a host's state is out of date, report the problem once and not for every topology.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():

@@ -18,9 +18,9 @@ _finding = partial(FindingView, area="paths", check="subnets")
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Yield a warning for each /32 or /128 prefix whose address ends in zero.
+    """Warn about prefixes such as 10.9.0.0/32, which were probably meant as whole subnets.
 
-    The stored value is not corrected, because only the topology's author knows the intended subnet.
+    The prefix is not corrected automatically, because only the topology's author knows the intended length.
     """
     for name, stored in sorted(facts.intent.items()):
         for location, cidr in _list_prefixes(stored.topology):
@@ -42,7 +42,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _list_prefixes(topology: Topology) -> Iterator[tuple[str, str]]:
-    """Yield the location and value of every prefix in the ACLs, groups, networks and routes."""
+    """Yield each IP prefix in the ACLs, groups, networks and routes, and say where it is used."""
     for name, rules in topology.acls.items():
         for number, rule in enumerate(rules, 1):
             if rule.peer.cidr is not None:

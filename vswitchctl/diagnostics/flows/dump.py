@@ -12,10 +12,8 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 class SharedFlowReader:
     """Dumps the flows of a bridge, and lets concurrent callers share one running dump.
 
-    A finished dump is not cached, so a later call sees the current flows.
-
-    The callback `moment` returns a version that shows whether a running dump is outdated. If the version has
-    changed since the dump began, a new caller starts its own dump.
+    A caller shares a running dump only if the dump is still up to date. To detect changes, this class
+    compares version stamps from the callback `moment`. Finished dumps are not cached.
     """
 
     def __init__(self, read: Callable[[str], FlowDump], moment: Callable[[], Hashable]) -> None:

@@ -20,11 +20,11 @@ from vswitchctl.topology.similar_names import suggest_name
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The criteria for finding the flows of a named network, tenant, ACL or port.
+    """A filter that finds the flows of a network, tenant, ACL or port.
 
-    - `owners` contains the topology objects for which the flows were created.
-    - `tags` identifies networks as (topology name, VLAN tag).
-    - `ports` contains the OpenFlow port numbers to look for on each bridge.
+    - `owners` lists the topology objects, such as links, whose flows are wanted.
+    - `tags` lists the wanted networks as (topology name, VLAN tag).
+    - `ports` lists the wanted OpenFlow port numbers on each bridge.
     """
 
     owners: frozenset[Owner] = frozenset()
@@ -36,8 +36,7 @@ class Scope:
 class HostNames:
     """Translates between names and numeric IDs, such as port numbers and VLAN tags, on one host.
 
-    - `intent` contains the host's stored topologies.
-    - `towards` maps each tunnel port to the bridge at the far end of the tunnel.
+    The field `towards` holds the name of the remote bridge for each tunnel port.
     """
 
     intent: Intent
@@ -80,7 +79,7 @@ class HostNames:
 
     @cached_property
     def lans(self) -> Mapping[str, LanPaths]:
-        """Return, for each topology with uplinks, how its uplinks are connected through physical LANs."""
+        """Return the forwarding paths across physical LANs, for each topology that has uplinks."""
         return {
             name: LanPaths(stored)
             for name, stored in self.intent.items()
@@ -153,7 +152,7 @@ class HostNames:
         for (bridge, number), end in self.behind.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
-            # A port labelled 'interfaces/...' is always the patch port of a VLAN subinterface.
+            # Only the patch ports of VLAN subinterfaces belong to an interface instead of a link.
             if owner.entity.startswith("interfaces/"):
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
@@ -194,9 +193,10 @@ class HostNames:
         return self.bridges[name]
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
-        """Return the interface that uses a conntrack zone, or None if the zone is unknown.
+        """Find the interface that uses a conntrack zone. Return None if the zone is unknown.
 
-        The result is the pair (interface, 0), where 0 stands for no particular rule.
+        The result has the form (interface, ACL rule number). The rule number is always 0, because a zone does
+        not identify a rule.
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
@@ -238,9 +238,9 @@ class HostNames:
         return Scope(frozenset(Owner(stored.topology.name, f"acls/{name}") for stored, name in matches))
 
     def port(self, text: str) -> Scope:
-        """Resolve a port name in a flow query to OpenFlow ports and their links and interfaces.
+        """Return a filter that finds the flows of the bridge port that the user has named.
 
-        The name can be an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
+        The user can name an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
         """
         topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()
@@ -290,7 +290,10 @@ class HostNames:
         return _merge_scopes((tenant_scope, self._of_networks(stored, networks)))
 
     def _of_networks(self, stored: Stored, networks: Iterable[str]) -> Scope:
-        """Return a flow filter for the networks and their endpoints, links, ACLs and Linux bridges."""
+        """Return a filter that finds the flows of the given networks.
+
+        The filter includes the flows of the networks' endpoints, links, ACLs and Linux bridges.
+        """
         topology, names = stored.topology, frozenset(networks)
         ends = {
             end: interface for end, interface in topology.endpoints().items() if interface.network in names

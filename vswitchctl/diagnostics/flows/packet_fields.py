@@ -42,7 +42,7 @@ def parse_headers(text: str) -> Headers:
             name = _canonical_field_name(name, value, protocols)
             if name in _PORT_FIELDS:
                 with suppress(ValueError):
-                    value = str(int(value, 0))  # Conntrack prints ports in decimal.
+                    value = str(int(value, 0))  # Write layer 4 port numbers in decimal, as conntrack does.
             headers[name] = value
     return _use_protocol_keyword(headers)
 
@@ -120,7 +120,7 @@ def headers_to_known_fields(headers: Headers) -> KnownFields:
 
 
 def compatible(first: KnownFields, second: KnownFields) -> bool:
-    """Check whether a single packet can satisfy both sets of field values."""
+    """Check whether two header matches overlap, so that one packet could satisfy both."""
     return all(
         any(not (a.value ^ b.value) & a.mask & b.mask for a in parts for b in second[field])
         for field, parts in first.items()

@@ -68,7 +68,7 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
         if conjunctive and len({clause_flow.number for clause_flow in matching_clauses}) < (
             matching_clauses[0].of if matching_clauses else 1
         ):
-            continue  # The packet matches no flow for at least one clause of the conjunction.
+            continue  # Skip this conjunctive flow, because the packet fails at least one of its clauses.
         candidates.append(key)
         if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
             shadowing.add(key, open_matches)
@@ -107,9 +107,9 @@ class _ShadowIndex:
 
 
 def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
-    """Check whether the field values in `wants` satisfy every clause of a conjunctive match.
+    """Check whether the given packet fields satisfy every clause of an OVS conjunctive match.
 
-    Only clauses with the flow priority `level` are considered.
+    Each clause is a flow. Only flows whose priority equals `level` count.
     """
     met = {
         clause_flow.number: clause_flow.of
@@ -128,7 +128,10 @@ def _decode_match(key: FlowKey) -> FieldMatches:
 
 
 def _match_on_unknown_bits(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
-    """Remove the packet's known bits from a flow's match, and return the undecided conditions."""
+    """Return the conditions of a flow's match that depend on unknown bits of the packet.
+
+    For example, if only the packet's headers are known, a condition on a register remains.
+    """
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
