@@ -47,10 +47,10 @@ class LanPaths:
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return the (bridge, uplink) pair of each remote host that may perform NAT for a frame.
 
-        The active gateway host performs NAT. It is chosen at run time, so all candidates are returned. The
-        list is empty unless both of these conditions hold:
-        - The frame is addressed to the active gateway host.
-        - The frame comes from or goes to a declared endpoint in the NAT's outside network.
+        Only the active gateway host performs NAT. That role can move, so the list includes every candidate.
+
+        The list is empty if the frame is not addressed to the active gateway host. It is also empty if the
+        peer outside the NAT is not a declared endpoint.
         """
         topology, network = self._topology, self._network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())

@@ -1,4 +1,4 @@
-"""Filter, sort and paginate flows, and convert them to API views one at a time."""
+"""Filter, sort and paginate OpenFlow flows, and convert them to API response objects."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ FlowTest = Callable[[FlowKey, bytes], bool]
 """A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
 
 MAX_CACHED_TEXTS = 4096
-"""One query caches at most this many descriptions of flow actions."""
+"""A query translates flow actions into readable text, and caches at most this many translations."""
 
 _OWNER_MASK = cookies.without_rule((1 << 64) - 1)
 
@@ -99,10 +99,10 @@ class Selection:
         )
 
     def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
-        """Return a function that tests a flow of this bridge against all filters of the query.
+        """Return a function that checks whether a flow of this bridge matches the query.
 
-        If the query describes a packet, every flow that matches the packet passes the test. To exclude the
-        flows that lose against a higher priority, pass all flows of the bridge as `flows`.
+        A query can ask which flows a packet would hit. For that, pass all flows of the bridge as `flows`.
+        Without `flows`, priorities are ignored, and every flow that matches the packet is accepted.
         """
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
@@ -123,7 +123,10 @@ class Selection:
         return _combine_tests(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
-        """Return the 6-byte cookie prefixes that matching flows can have, or None for any cookie."""
+        """Return the cookie prefixes (6 bytes each) that a flow can have if it matches the query.
+
+        The caller can skip flows with any other prefix. None means that the query does not restrict cookies.
+        """
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_cookie_prefixes(scope) for scope in scopes]
         if self._cookie is not None and self._cookie[1] & _OWNER_MASK == _OWNER_MASK:
@@ -185,10 +188,9 @@ def _combine_tests(tests: Sequence[FlowTest]) -> FlowTest:
 
 
 def _build_rule_test(number: int, stored: Stored) -> FlowTest:
-    """Return a filter for the flows that implement the rule with this number.
+    """Return a filter that accepts only the flows of one numbered rule, such as rule 3 of an ACL.
 
-    The filter reads the flow's cookie. For an ACL rule, the cookie contains an internal rule ID. For all
-    other rules, the cookie contains the rule number itself.
+    The filter recognises the rule from the flow's cookie.
     """
     rules = [
         (rule_cookie.number, rule_cookie.cookie.to_bytes(8, "big"))
@@ -331,10 +333,9 @@ def rates(match: FoundFlow, earlier: Rates) -> tuple[float | None, float | None]
 
 @dataclass
 class FlowViewer:
-    """Converts the flows of one host to API objects.
+    """Converts the OpenFlow flows of one host to API response objects.
 
-    `owners` is used to look up which topology object a flow belongs to. Its keys are flow cookies without the
-    rule number.
+    `owners` maps a flow cookie to the object that produced the flow, such as a network or an ACL.
     """
 
     names: HostNames
@@ -386,7 +387,7 @@ class FlowViewer:
         return self._words[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:
-        """Return the topology object for the port on which the switch learned a MAC address."""
+        """Return the topology object, such as a link, through which the switch learned a MAC address."""
         port = _LEARNED_PORT.search(actions)
         return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
 

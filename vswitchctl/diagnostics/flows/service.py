@@ -45,7 +45,7 @@ class FlowService:
     def moment(self) -> tuple[int, int]:
         """Return how many reconcile passes have started and how many have finished.
 
-        Applying a topology changes these counts, so they show whether a flow dump may be outdated.
+        A cached flow dump may be outdated if either count has changed since the dump.
         """
         return self._loop.begun(), self._loop.snapshot().last_pass.number
 

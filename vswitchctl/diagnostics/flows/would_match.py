@@ -1,8 +1,7 @@
-"""Check whether flows can match a packet of which only some headers are known.
+"""Check whether a flow can match a packet, given only some of the packet's headers.
 
-The headers are parsed from text and compared with the OXM encoding of a flow's match. The parser accepts the
-old and the new field names of ovs-fields(7), and the names of vswitchctl's register fields. A flow can match
-if no known header contradicts it.
+A flow can match if none of the given headers contradicts it. The user writes the headers as text, such as
+'tcp,tcp_dst=80'. The text may use the field names of ovs-fields(7) and the register names of vswitchctl.
 """
 
 from __future__ import annotations
@@ -75,12 +74,10 @@ The key is the OXM class and number of the field, as in `fields.BY_HEADER`.
 
 
 def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
-    """Parse texts such as 'ip_dst=10.1.0.5' or 'tcp,tcp_dst=80' into the known fields of a packet.
+    """Parse packet descriptions such as 'ip_dst=10.1.0.5' or 'tcp,tcp_dst=80' into header values.
 
-    If `whole` is true, the texts describe a complete packet. By default, such a packet has no VLAN tag, is
-    not a fragment, and opens a new connection.
-
-    For invalid input, raise a UserError that names the invalid term and shows the correct form.
+    If `whole` is true, add defaults: the packet is untagged, is not a fragment, and opens a new connection.
+    Raise UserError if a description is invalid.
     """
     fields: dict[Field, tuple[MaskedValue, ...]] = {}
     words = [word.strip() for text in texts for word in text.split(",") if word.strip()]
@@ -119,10 +116,7 @@ _CONNTRACK_SOURCE_FIELDS = {
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),
 }
-"""This table maps each ct_* field to the headers from which conntrack copies its value.
-
-Conntrack reads these headers in the first packet of a connection.
-"""
+"""Conntrack fills each ct_* field from these headers of a connection's first packet."""
 
 
 def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
@@ -139,9 +133,9 @@ def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
 def _restrict_field(
     fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
 ) -> None:
-    """Add the condition that a packet field has one of the values in `parts`.
+    """Restrict a header field to the values listed in `parts`.
 
-    Raise UserError if the new condition contradicts an earlier condition on the field.
+    Raise UserError if an earlier restriction has already excluded all of these values.
     """
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(

@@ -22,12 +22,12 @@ from vswitchctl.model.state.intent import Intent
 def create_health_checks(
     sources: HealthSources, process_problems: Callable[[], tuple[str, ...]]
 ) -> tuple[HealthMonitor, list[FaultDetector]]:
-    """Create the health monitor with all its observers, and the fault detectors of all features."""
+    """Create the health monitor with all its checks, and the detectors for faults such as loops."""
     loop = sources.loop
 
     def snapshot() -> HealthSnapshot:
         intent: Intent = {}
-        with suppress(Unreachable):  # The sync status and `vswitchctl doctor` report database errors.
+        with suppress(Unreachable):  # Ignore database errors here. `vswitchctl doctor` reports them.
             intent = {
                 name: stored for name, stored in sources.read_intent().items() if stored.concerns(loop.host)
             }

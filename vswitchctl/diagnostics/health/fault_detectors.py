@@ -37,12 +37,12 @@ class Detection:
     """The result of one run of a fault detector."""
 
     events: Mapping[FaultKey, NewEvent] = field(default_factory=dict)
-    """`events` holds one event for each detected fault. A recurring fault is recorded only once."""
+    """`events` holds the event to log for each detected fault. The daemon suppresses repeated events."""
     lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
     findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """Return the errors and warnings that this detector adds to `vswitchctl doctor`.
+    """Return the errors and warnings that `vswitchctl doctor` shows for the detected faults.
 
-    The argument holds the results of the command's other checks.
+    The argument holds the errors and warnings that `doctor` has found so far.
     """
     suspects: frozenset[Hashable] = frozenset()
     """`suspects` holds the suspected fault locations, which must be tested with a probe packet."""

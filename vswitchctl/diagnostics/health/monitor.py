@@ -1,6 +1,6 @@
-"""Run the health observers of a host on request, and cache their results.
+"""Run the health checks of a host on request, and cache their results.
 
-All health reports of a host come from this monitor.
+All health reports of a host come from this module.
 """
 
 from __future__ import annotations
@@ -56,10 +56,10 @@ class HealthMonitor:
         self._observations: dict[Observer, _Observation] = {}
 
     def views(self, kinds: Collection[PartKind] = ()) -> tuple[HealthView, ...]:
-        """Return the health of the components of the given kinds, or of all components by default.
+        """Return the health of this host's components. `kinds` can limit the result, for example to uplinks.
 
-        The call takes at most OBSERVATION_TIMEOUT. If an observer fails, its components are reported as
-        unknown.
+        The call takes at most OBSERVATION_TIMEOUT. If a check cannot run, the health of its components is
+        'unknown'.
         """
         snapshot = self._snapshot()
         observers = [
@@ -92,7 +92,7 @@ def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observa
         views = tuple(_fill_in_defaults(view, snapshot) for view in observer.observe(snapshot))
     except (VswitchctlError, OSError) as error:
         views = _unknown_parts(observer, snapshot, str(error))
-    except Exception as error:  # A defect in one observer must not hide the results of the others.
+    except Exception as error:  # A bug in one health check must not hide the results of other checks.
         LOG.exception("a defect in vswitchctl stopped the health check '%s'", observer.kinds[0])
         views = _unknown_parts(observer, snapshot, f"vswitchctl has a defect ({type(error).__name__})")
     observation.finished_at = time.monotonic()

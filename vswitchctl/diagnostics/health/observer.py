@@ -1,4 +1,4 @@
-"""Define the interface of observers, which check network components for the health monitor."""
+"""Define `Observer`, the interface of a health check for components such as uplinks or tunnels."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PROBE_TIMEOUT: Final = scaled(1.0)
 
 @dataclass(frozen=True, slots=True)
 class HealthSnapshot:
-    """The topologies that use this host, and the result of the last reconcile pass."""
+    """The input of a health check: this host's topologies and the result of the last reconcile pass."""
 
     host: str
     intent: Intent

@@ -27,7 +27,7 @@ def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, 
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
         # The health of Open vSwitch is never cached.
-        # An outdated "ok" would cause callers to query a stopped switch and wait for long timeouts.
+        # If a stopped switch were still reported as healthy, callers would query it and time out.
         Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 
@@ -52,9 +52,9 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Yield the health report of Open vSwitch, and then the same result for each local bridge.
+    """Yield a health report for Open vSwitch, and a copy of the report for each local bridge.
 
-    The `name` field is empty in the reports for the bridges.
+    Each copy identifies its bridge in the `entity` field and has an empty `name`.
     """
     switch = _switch_health(sources, snapshot)
     yield switch

@@ -1,7 +1,7 @@
 """Decide which faults are consequences of other faults.
 
-`vswitchctl apply` uses this module without loading pydantic. The functions may therefore read the JSON fields
-of a health report, but must not use the methods or properties of HealthView.
+Use only the data fields of HealthView in this module, never its methods or properties. `vswitchctl apply`
+does not load pydantic, so its health reports contain only the JSON data.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
 
 
 def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each group of faults to the underlying failure, such as a stopped switch, by cause ID.
+    """Map each fault to the failure that explains it, such as a stopped switch.
 
-    A group is included only if every fault in it results from an underlying failure. Without this rule, an
-    unrelated failure could hide a real problem. The mapping has no cycles.
+    Keys and values are cause IDs, and the mapping has no cycles. Several faults can share an ID. The ID is
+    mapped only if all of them are explained, so that no real problem is hidden.
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):

@@ -1,6 +1,6 @@
-"""Cache the data that health observers compute from each topology.
+"""Cache the data that health checks compute from each topology.
 
-The module also checks whether a topology's current generation has been applied.
+The module also checks whether the current version of a topology has been applied.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class TopologyCache(Generic[T]):
         self._results: dict[str, Latest[list[T]]] = {}
 
     def items(self, snapshot: HealthSnapshot) -> Iterator[T]:
-        """Yield the cached items of all topologies, and recompute them for each changed topology."""
+        """Yield the data computed from each topology. Use the cache unless the topology has changed."""
         self._results = {name: self._results.get(name) or Latest(self._derive) for name in snapshot.intent}
         for name, stored in sorted(snapshot.intent.items()):
             yield from self._results[name](stored, snapshot.host)

@@ -23,9 +23,9 @@ from vswitchctl.reconcile.handle import LoopHandle
 class UplinkPlace(NamedTuple):
     """The location of an uplink.
 
-    - `place` is the host or the remote switch on which the uplink's bridge runs.
-    - `host` is the host whose daemon manages the bridge.
-    - `port` is the bridge port that leads to the uplink. For a bond, it is a patch port.
+    - `place` says where the uplink's bridge runs: on a host, or on a remote switch without a daemon.
+    - `host` says where the daemon that manages this bridge runs.
+    - `port` is the bridge port that leads to the uplink.
     """
 
     topology: str

@@ -19,9 +19,9 @@ from vswitchctl.model.views.health import Blockage, Health, HealthView
 from vswitchctl.reconcile.handle import LoopHandle
 
 UplinkJudge = Callable[[UplinkPlace, Mapping[str, LinkState], ObservedOvs | None], HealthView | None]
-"""An `UplinkJudge` computes the health of an uplink from the states of its devices and its switch.
+"""An `UplinkJudge` is a function that computes the health of one kind of uplink, such as a bond.
 
-The function returns None if it does not handle this kind of uplink.
+The function returns None for every other kind of uplink.
 """
 
 
@@ -69,7 +69,7 @@ def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState
 
 
 def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
-    """Return a HealthView constructor with preset fields that identify the uplink."""
+    """Return a function that builds health reports with the uplink's name and ports filled in."""
     return partial(
         HealthView,
         topology=uplink.topology,

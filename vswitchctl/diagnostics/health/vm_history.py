@@ -35,7 +35,7 @@ class VmHistory(Watcher):
         self.record(before, after)
 
     def record(self, before: Pass, after: Pass) -> None:
-        """Record the NICs that started and the DHCP reservations that changed between two passes."""
+        """Compare two reconcile passes, and record newly active NICs and changed DHCP reservations."""
         if after.domains is None:
             return
         if after.domains is not self._domains:
@@ -44,7 +44,7 @@ class VmHistory(Watcher):
             self._record_reservations(before, after)
 
     def age(self, domain: Domain, nic: DomainInterface) -> float:
-        """Return the seconds since the NIC started or last changed its device, network or link state."""
+        """Return for how many seconds a VM's NIC has been active without a configuration change."""
         now = time.monotonic()
         if self._domains is None:
             return inf
@@ -55,7 +55,7 @@ class VmHistory(Watcher):
         return self._former_addresses.get(mac, ())
 
     def _record_starts(self, domains: ObservedDomains) -> None:
-        # The VMs in the first reply of libvirt were already running when this daemon started.
+        # On the first read from libvirt, assume that the running VMs started long ago.
         is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
         now = -inf if is_first_reply else time.monotonic()
         runs = [_nic_state(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]

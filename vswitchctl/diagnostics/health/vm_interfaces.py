@@ -46,7 +46,7 @@ REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 """The probe timeout is longer for VMs than for routers, because a VM may have to wait for a CPU."""
 
 READ_TIMEOUT: Final = scaled(0.5)
-"""The health check waits this many seconds when it reloads the state of VMs from libvirt."""
+"""The health check waits at most this many seconds for libvirt to report the state of the VMs."""
 
 MAX_VM_RELOADS: Final = 50
 """One health check reads the state of at most this many VMs from libvirt.
@@ -109,7 +109,8 @@ class InterfaceObserver:
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
         # If a VM seems faulty or cannot be probed, read its state from libvirt again.
-        # A VM may have stopped during the probes, and libvirt sends no event when a link state changes.
+        # The cached state of a VM is outdated if the VM stopped during the health check.
+        # A cached link state can be outdated, because libvirt sends no event for link changes.
         suspect_uuids = {
             domain.uuid
             for part, verdict in zip(parts, verdicts, strict=True)
@@ -263,7 +264,7 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
 def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
     ports = defaultdict[Owner, list[PortKey]](list)
     for key, port in desired.ovs.ports.items():
-        if port.vif is not None or port.type == "patch":  # A VLAN interface has a patch port.
+        if port.vif is not None or port.type == "patch":  # VLAN interfaces of VMs connect by patch ports.
             ports[port.owner].append(key)
     return ports
 

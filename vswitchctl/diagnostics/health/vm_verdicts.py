@@ -39,7 +39,7 @@ WORKING = Verdict(Health.OK)
 
 
 def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
-    """Return 'inactive' or 'unchecked' for an interface whose VM is not known to be running."""
+    """Return the health of an interface if its VM is not running or the VM's state is unknown."""
     if domain is None and libvirt_replies:
         return Verdict(Health.INACTIVE, "the VM is not defined in libvirt")
     if domain is None or domain.unread:
@@ -60,7 +60,7 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
     """Return the health of an interface whose MAC address matches no NIC of the running VM."""
-    if expected.has_joined:  # The NIC was added through libvirt, and will soon leave the topology.
+    if expected.has_joined:  # A NIC that was added through libvirt may be unplugged without a fault.
         return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
     return Verdict(
@@ -74,7 +74,7 @@ def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
 def judge_nic(
     expected: ExpectedInterface, vm: str, nic: DomainInterface, own_networks: Collection[str]
 ) -> Verdict:
-    """Check the link state and the source network that libvirt reports for a NIC.
+    """Check that libvirt reports the NIC's link as up, and the NIC as attached to the right network.
 
     `own_networks` names the libvirt networks that vswitchctl manages.
     """
@@ -85,7 +85,7 @@ def judge_nic(
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
     # If the topology file declares a NIC, the file overrides the source network in the VM's XML.
-    # The XML of a declared NIC is wrong only if it names a different vswitchctl network.
+    # Warn about a declared NIC only if the VM's XML puts it in a different vswitchctl network.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:

@@ -100,7 +100,7 @@ def _count_addresses(spans: Iterable[Span]) -> int:
 
 
 def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
-    """Yield the single IP addresses, such as virtual IPs, in a list of allowed address pairs."""
+    """Yield each host address from the allowed address pairs of port security. Skip whole subnets."""
     for pair in allowed:
         if pair.ip and (span := Span.of(pair.ip)).first == span.last:
             yield strip_prefix_length(pair.ip)
@@ -134,7 +134,7 @@ def _network_addresses(topology: Topology) -> Iterator[_AddressUse]:
 
 
 def _router_addresses(routes: Iterable[RouteView], translations: Iterable[NatView]) -> Iterable[_AddressUse]:
-    """Return the next hops and the NAT addresses. An address that a router uses twice is listed once."""
+    """Return the IP addresses that routers use as next hops or for NAT, without duplicates."""
     next_hops = (
         _AddressUse(route.network, route.via, "next-hop", route.entity, route.router, source=route.source)
         for route in routes
@@ -159,7 +159,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
         mac, host = topology.endpoint_mac(end), hosts.get(node, "")
         addresses = [strip_prefix_length(text) for text in interface.ip]
-        # DHCP gives a client only one IPv4 address.
+        # DHCP offers only the first IPv4 address of an interface, because a client accepts only one.
         further_ipv4 = [address for address in addresses if ":" not in address][1:]
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
@@ -167,8 +167,8 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
             yield _AddressUse(network, address, kind, entity, end, mac, host, is_offered)
         for address in _single_addresses(interface.allowed):
             yield _AddressUse(network, address, "allowed", entity, end, host=host)
-    # A NIC can be rejected after its IP addresses were allocated.
-    # A rejected NIC has no interface in the topology, but still occupies its IP addresses.
+    # vswitchctl may allocate IP addresses to a VM's NIC and later refuse to connect the NIC.
+    # List the IP addresses of refused NICs too, because the addresses remain allocated.
     for member in effective(stored.members):
         for address in map(strip_prefix_length, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:

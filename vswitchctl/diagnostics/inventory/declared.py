@@ -163,15 +163,15 @@ class DeclaredService:
         )
 
     def list_views(self, build_views: Callable[[Stored], Iterable[AnyView]]) -> tuple[AnyView, ...]:
-        """Call `build_views` for each stored topology, and return all resulting API objects."""
+        """List one kind of object from all topologies. `build_views` lists them for one topology."""
         return tuple(view for stored in self._each() for view in build_views(stored))
 
     def list_with_status(
         self, build_views: Callable[[Stored, StatusOf], Iterable[AnyView]], *, everywhere: bool = False
     ) -> tuple[AnyView, ...]:
-        """Build API objects that include their sync status, for all stored topologies.
+        """List one kind of object, such as networks, from all topologies, each with its sync status.
 
-        `build_views` is called once for each topology. If `everywhere` is set, the status covers all hosts.
+        The status covers only this host unless `everywhere` is set.
         """
         intent = self._each()
         worst = self._statuses(intent, self._request_remote_states(intent) if everywhere else None).worst

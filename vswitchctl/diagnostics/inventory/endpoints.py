@@ -1,4 +1,4 @@
-"""Build the API views of nodes, interfaces and port groups."""
+"""Build the API responses that describe nodes, interfaces and port groups."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(5.0)
-"""A remote daemon must reply within this many seconds if it does not need to query Open vSwitch."""
+"""A remote daemon must reply within this many seconds to a simple request, such as a status query."""
 
 MAX_REASONS = 5
 """The status message of a topology describes the problems of at most this many hosts."""
@@ -58,10 +58,10 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
 
 @dataclass(frozen=True, slots=True)
 class RemoteStates:
-    """The sync status of topologies on remote hosts.
+    """The sync status that remote hosts report.
 
     - `topologies[name][host]` is the status of one topology on one host.
-    - `entities` holds the status of each topology object that is not known to be in sync.
+    - `entities` holds the status of individual objects, such as links. It omits objects that are in sync.
     """
 
     topologies: Mapping[str, Mapping[str, State]] = field(default_factory=dict)
@@ -115,9 +115,10 @@ def _parse_reply(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | st
 def _state_on_host(
     stored: Stored, host: str, parts: Mapping[str, PartView] | str | None
 ) -> tuple[State, Iterable[tuple[str, State]]]:
-    """Return a topology's status on one host, and the status of each object that is not in sync.
+    """Return a topology's status on a remote host, and the status of each object that is out of sync.
 
-    `parts` is the host's parsed reply, an error message, or None if the host has never connected.
+    `parts` normally holds the statuses that the host reported. It is an error message if the request failed,
+    and None if the host has never connected.
     """
     if parts is None:
         state_of_part = (

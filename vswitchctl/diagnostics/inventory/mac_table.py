@@ -1,4 +1,7 @@
-"""List the MAC table (FDB) of the switches: declared, learned and refused MAC addresses."""
+"""List the MAC table (FDB) of the switches.
+
+Each MAC address was declared in a topology, learned from traffic, or refused by port security.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ _PORT = re.compile(rf"load:(0x[0-9a-f]+)->{OUT_PORT.field.name}\[")
 
 
 Leases = Mapping[VifKey, Addresses]
-"""This type maps a NIC (domain UUID or name, and MAC address) to the IP addresses that libvirt reports."""
+"""`Leases` maps each VM NIC to the IP addresses that libvirt reports for it."""
 
 
 class Macs:
@@ -121,7 +124,10 @@ class Macs:
         )  # fmt: skip
 
     def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
-        """Yield the learned and refused MAC addresses of a bridge, filtered by the query."""
+        """Yield the MAC addresses that a bridge learned or that its port security refused.
+
+        Addresses that do not match the query are skipped.
+        """
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
@@ -149,8 +155,8 @@ class Macs:
         neighbour = self._names.behind.get((bridge, ofport), "")
         if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
             # Skip an endpoint's declared MAC address if it was seen on the endpoint's own port.
-            # The switch can record a declared MAC address after a VM migration.
-            # A frame that is refused because of another header also has its MAC address recorded.
+            # After a VM migration, the switch may learn a MAC address that is already declared.
+            # Port security records the source MAC of a refused frame, even if that MAC is valid.
             return None
         owner = self._names.port_owners.get((bridge, ofport))
         entity = "" if owner is None else owner.entity
@@ -214,12 +220,10 @@ def mac_views(
     read: Callable[[str], Iterable[CountedFlow]],
     leases: Callable[[], Leases],
 ) -> tuple[MacView, ...]:
-    """Return the matching MAC table entries, sorted by topology, network, MAC, kind and bridge.
+    """Return the sorted MAC table entries that match a query.
 
-    `read` returns the flows that a bridge has learned. `leases` returns the IP addresses of VMs, and is
-    called only if the query includes declared MAC addresses.
-
-    Raise NotFound or UserError if the query is invalid. Errors from `read` are not caught.
+    `read` returns the flows in which a bridge stores learned MAC addresses. `leases` returns the IP addresses
+    of VMs. Raise NotFound or UserError if the query is invalid.
     """
     macs = Macs(names, query)
     views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))
@@ -248,9 +252,10 @@ class MacTableService:
         return self._loop.at(bridge).openflow.dump_tables(bridge, TABLES)
 
     def _read_leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
-        """Return the IP addresses that libvirt knows for each NIC, by domain name and by UUID.
+        """Return the IP addresses that libvirt reports for each VM NIC.
 
-        libvirt is queried only if a VM interface has no IP address in its topology.
+        Each NIC is listed twice: under the name of its VM and under the UUID. The result is empty if the
+        topologies already give every VM interface an IP address.
         """
         domains = self._loop.domains
         if domains is None or not any(

@@ -85,7 +85,7 @@ def _uplinks(topology: Topology) -> dict[str, Uplink]:
 
 
 def _declared_lans(topology: Topology) -> dict[str, list[str]]:
-    """Return the uplinks of each LAN that the topology declares as a node."""
+    """Map each physical LAN that the topology declares to the uplinks that connect to the LAN."""
     uplinks_by_lan: dict[str, list[str]] = defaultdict(list)
     for name, uplink in _uplinks(topology).items():
         if uplink.lan and isinstance(topology.nodes.get(uplink.lan), Lan):
@@ -94,10 +94,10 @@ def _declared_lans(topology: Topology) -> dict[str, list[str]]:
 
 
 def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
-    """Return the uplinks of each physical LAN that the topology implies but does not declare.
+    """Infer the physical LANs that the topology does not declare, and return the uplinks of each LAN.
 
-    Uplinks on several hosts imply a LAN if they use the same VLAN tag. The LAN gets a name such as 'VLAN 10'.
-    The space in the name prevents a clash with node names.
+    Uplinks on different hosts are assumed to share a LAN if they use the same VLAN tag. The LAN gets a name
+    such as 'VLAN 10'. The space prevents a clash with node names.
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
     switches: dict[str, dict[str, str]] = defaultdict(dict)

@@ -1,4 +1,4 @@
-"""Build the API views of networks, host labels and topology versions (generations)."""
+"""Build the API responses that describe networks, host labels and topology versions."""
 
 from __future__ import annotations
 
@@ -55,9 +55,9 @@ def host_labels(topologies: Iterable[Topology]) -> dict[str, dict[str, str]]:
 def generation_views(
     topology: str, generations: Iterable[Generation], current: int, waiting: Iterable[Unconfirmed] = ()
 ) -> Iterator[GenerationView]:
-    """Yield the API view of each generation of a topology.
+    """Yield an API response object for each saved version (generation) of a topology.
 
-    `current` is the current generation number, or 0 if the topology is not stored. `waiting` lists the
+    `current` is the number of the version in use, or 0 if the topology no longer exists. `waiting` lists the
     changes that the user has not confirmed yet.
     """
     deadlines = {entry.generation: entry.until for entry in waiting if entry[:2] == (topology, current)}

@@ -1,4 +1,4 @@
-"""Build the API views of this host, its bridges and its ports."""
+"""Build the API responses that describe this host, its bridges and its ports."""
 
 from __future__ import annotations
 
@@ -40,11 +40,10 @@ class ObservedService(DeclaredService):
         peers: Peers | None = None,
         problems: Callable[[], tuple[str, ...]] = tuple,
     ) -> None:
-        """Create the service for one host.
+        """Create the service that reports the state of this host.
 
-        - `here` is the database from which the topologies of this host are read.
-        - `problems` returns error messages if local processes keep exiting or the local database replica is
-          damaged.
+        - `here` is the database that supplies this host's topologies.
+        - `problems` returns messages about local failures, such as a process that keeps exiting.
         """
         super().__init__(store, loop, peers)
         self._host = host
@@ -89,7 +88,7 @@ class ObservedService(DeclaredService):
         )
 
     def _read_switch(self, last_state: ObservedOvs | None) -> ObservedOvs:
-        """Read the Open vSwitch database, or return `last_state` if the reconcile loop stays busy."""
+        """Read the Open vSwitch database. If a reconcile pass blocks the read, return the cached state."""
         with self._loop.try_pause(-1 if last_state is None else PASS_TIMEOUT) as is_paused:
             return self._loop.ovs.read() if is_paused or last_state is None else last_state
 
@@ -132,7 +131,7 @@ class ObservedService(DeclaredService):
                 )
             )  # fmt: skip
         for name, linux in sorted(last_pass.desired.netlink.linux_bridges.items()):
-            if linux.owner.entity.startswith("links/"):  # Hide the helper bridges of links.
+            if linux.owner.entity.startswith("links/"):  # Hide Linux bridges that only implement a link.
                 continue
             status, reason = states.of(linux.owner)
             views.append(

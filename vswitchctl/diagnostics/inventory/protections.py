@@ -46,9 +46,10 @@ class ProtectionService:
         self._loop = loop
 
     def views(self) -> tuple[ProtectionView, ...]:
-        """Report how the host is protected at each device, DHCP service, uplink and VM NIC.
+        """Report whether the host's own IP stack is protected from the traffic of the virtual networks.
 
-        Raise ApplyError if the kernel's state cannot be read.
+        The report covers tc filters, DHCP services, uplinks and VM NICs. Raise ApplyError if the kernel's
+        state cannot be read.
         """
         loop = self._loop
         netlink, filters = loop.netlink.read(), loop.read_protections()
@@ -63,7 +64,7 @@ class ProtectionService:
 
 
 def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView]:
-    """Yield the status of the tc filter on each device that receives frames from endpoints."""
+    """Yield the status of each tc filter that protects the host from VM and namespace traffic."""
     for owner, device, problem, exposed in filters:
         yield ProtectionView(
             topology=owner.topology,
@@ -77,7 +78,10 @@ def filter_views(filters: Iterable[DeviceProtection]) -> Iterator[ProtectionView
 
 
 def service_views(namespaces: Mapping[str, NamespaceSpec]) -> Iterator[ProtectionView]:
-    """Check that each DHCP and DNS namespace has IP forwarding off and has its DHCP tc filter."""
+    """Check that the network namespace of each DHCP and DNS service is secured.
+
+    IP forwarding must be off. A tc filter must stop clients from changing each other's DHCP leases.
+    """
     for name, spec in namespaces.items():
         if not spec.owner.entity.startswith("networks/"):
             continue
@@ -150,7 +154,10 @@ def _uplink_views(
 
 
 def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[ProtectionView]:
-    """Report the NICs through which a starting VM can reach the host until the daemon connects them."""
+    """Report the NICs that briefly expose the host to a starting VM.
+
+    The exposure ends when the daemon connects the NIC to its bridge.
+    """
     nics = {
         (name, nic.mac): nic
         for domain in domains.domains
@@ -186,10 +193,7 @@ def _is_own_linux_bridge(node: object) -> bool:
 
 
 def _describe_initial_attachment(nic: DomainInterface, own_bridges: Set[str], own_networks: Set[str]) -> str:
-    """Describe where libvirt attaches a NIC's TAP device when the VM starts.
-
-    Return '' if the VM cannot reach the host from there.
-    """
+    """Explain why a starting VM can reach the host through this NIC, or return '' if it cannot."""
     if nic.type == "ethernet":
         return "libvirt leaves the TAP device in the host's network namespace"
     if nic.type == "network" and nic.source not in own_networks:

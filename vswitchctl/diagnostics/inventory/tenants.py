@@ -1,7 +1,7 @@
-"""Build the API views of tenants.
+"""Build the API responses that describe tenants.
 
-The list of each tenant's networks, endpoints and links is cached until the topology changes. Their sync
-status comes from the last reconcile pass.
+The list of each tenant's networks, endpoints and links is cached until the topology changes. The sync status
+comes from the last reconcile pass.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, TenantObjects
 
 
 def layouts(*topologies: Topology) -> Iterator[object]:
-    """Yield the name, tenants, networks, nodes and links of each topology, as a cache key.
+    """Yield the cache key for the lists of each tenant's networks, endpoints and links.
 
-    The key omits policies such as ACLs, so editing a policy does not invalidate the cached tenant data.
+    The key omits policies such as ACLs, so editing a policy does not invalidate the cache.
     """
     for topology in topologies:
         yield from (

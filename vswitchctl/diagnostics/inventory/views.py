@@ -1,4 +1,4 @@
-"""Build the API views and the sync status of topologies, links and planned changes."""
+"""Build the API responses that describe topologies, links and planned changes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ WORST_FIRST = (
 
 
 TOPOLOGY_WIDE_STATUSES = frozenset({Status.STALE, Status.APPLYING})
-"""These statuses apply to a whole topology on a host, and give no information about individual objects."""
+"""The statuses 'stale' and 'applying' describe a whole topology, not a single link or node."""
 
 
 def worst_state(states: Iterable[State]) -> State:
@@ -52,10 +52,10 @@ class Statuses:
         elsewhere: Mapping[Owner, State] | None = None,
         here: Mapping[str, Collection[str]] | None = None,
     ) -> None:
-        """Combine the result of the last reconcile pass with the status that remote hosts report.
+        """Combine the sync status of this host with the sync status that remote hosts report.
 
-        - `elsewhere` holds the objects that are out of sync on remote hosts.
-        - `here` lists the local objects of each multi-host topology.
+        - `elsewhere` holds the objects, such as links, that are out of sync on remote hosts.
+        - `here` says which objects are on this host, for each topology that uses remote hosts.
         """
         self._last = last
         self._remote_states = elsewhere or {}
@@ -109,9 +109,10 @@ class Statuses:
 
 
 def topology_view(stored: Stored, last: Pass, reported: tuple[Status, str] | None = None) -> TopologyView:
-    """Build the API view of a topology.
+    """Build the API response that summarises a topology.
 
-    `reported` is a status that includes the reports of other hosts. If given, it overrides the local status.
+    The response shows the sync status on this host. To show the status across all hosts instead, pass that
+    status as `reported`.
     """
     topology = stored.topology
     outcome = last.outcomes.get(topology.name)

@@ -25,8 +25,8 @@ Counts = Mapping[str, BridgeCounts]
 class PortTraffic:
     """The traffic counters of one bridge port.
 
-    `summed` is true if the counters contribute to the tenant's total. It is false for a VLAN interface,
-    because the port of the parent NIC counts the same frames.
+    `summed` says whether to add the counters to the tenant's total traffic. A VLAN interface is left out of
+    the total, because its frames are already counted at the parent NIC.
     """
 
     bridge: str
@@ -59,9 +59,9 @@ class RuleTraffic:
 
 
 def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
-    """Return the increase of the counters between two readings, for the bridges in both readings.
+    """Return how much each bridge's counters have increased between two readings.
 
-    If a counter is new or has decreased because of a reset, its full value counts as the increase.
+    A new or reset counter is assumed to have started at zero. A bridge is omitted if either reading lacks it.
     """
     return {
         bridge: BridgeCounts(
@@ -100,7 +100,7 @@ class Tenants:
 
     @cached_property
     def ends(self) -> Mapping[tuple[str, str], str]:
-        """Map each (topology, link endpoint) pair to its tenant. Open vSwitch bridges have no tenant."""
+        """Map each interface, uplink and Linux bridge to its tenant. The keys are (topology, name)."""
         return {
             (name, end): stored.topology.networks[network].tenant
             for name, stored in self.intent.items()
@@ -171,9 +171,9 @@ class _Sum:
 
 
 def top(by: TopBy, names: HostNames, tenants: Tenants, counts: Counts) -> tuple[TopView, ...]:
-    """Return the traffic rates of ports, rules, tenants or bridges, with the busiest first.
+    """Return the traffic rates of ports, ACL rules, tenants or bridges, with the busiest first.
 
-    `counts` holds the increase of the counters between two readings, and the seconds between the readings.
+    `counts` must hold the difference between two counter readings, not absolute values.
     """
     seconds = sum(bridge_counts.moment for bridge_counts in counts.values()) / len(counts) if counts else 0.0
     sums = _sum_rules(names, tenants, counts) if by == "rule" else _sum_ports(by, names, tenants, counts)

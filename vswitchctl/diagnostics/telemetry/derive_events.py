@@ -25,13 +25,13 @@ If there are more events, one summary event replaces them.
 """
 
 OpenDrift = Mapping[Owner, Drift]
-"""`OpenDrift` maps each topology object to its configuration drift that is not repaired yet."""
+"""`OpenDrift` holds the unrepaired configuration drift of each object, such as a bridge or link."""
 
 
 def derive_events(
     before: Pass, after: Pass, pass_changes: PassChanges, drifted: OpenDrift
 ) -> tuple[tuple[NewEvent, ...], OpenDrift]:
-    """Return the events of a reconcile pass, and the configuration drift that is not repaired yet."""
+    """Return the events to log after a reconcile pass, and any unrepaired configuration drift."""
     drift = find_drift(before, after, pass_changes)
     all_drift = {**drifted, **{item.owner: item for item in drift}}
     repaired = [item for item in all_drift.values() if healed(item, after)]
@@ -120,8 +120,8 @@ def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
 
 def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
     if before.ovs is not None and after.ovs is not None:
-        # One reconcile pass can find a deleted bridge or port and create it again.
-        # To report both the deletion and the creation, include the state before the repair.
+        # If another program deletes a bridge or port, a single reconcile pass detects and repairs that.
+        # Compare the switch states before and after a repair, so that a recreated port causes events.
         between = before.ovs if intermediate is None else intermediate
         for previous, current in ((before.ovs, between), (between, after.ovs)):
             if previous is not current:
@@ -151,10 +151,7 @@ def _switch_events(previous: ObservedOvs, current: ObservedOvs) -> Iterator[NewE
 
 
 def _patch_links(ports: Mapping[PortKey, OvsPortSpec]) -> dict[str, Owner]:
-    """Return the topology links that are implemented by Open vSwitch patch ports.
-
-    Patch ports that carry heartbeats do not count as links.
-    """
+    """Return the topology links that are implemented by Open vSwitch patch ports."""
     owners = {spec.owner.text: spec.owner for spec in ports.values() if spec.type == "patch"}
     return {text: owner for text, owner in owners.items() if owner.entity.startswith("links/")}
 
@@ -177,9 +174,9 @@ def _bridge_events(previous: Mapping[str, object], current: Mapping[str, object]
     kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
     for kind, changed, others in kinds:
         for name in sorted(changed.keys() - others.keys()):
-            # Open vSwitch bridges and Linux bridges both have an `owner` attribute.
+            # The bridge is an Open vSwitch bridge or a Linux bridge, and both types define `owner`.
             owner: Owner = getattr(changed[name], "owner")  # noqa: B009
-            # Skip the helper bridge of a link, because a separate event reports the link.
+            # Skip a Linux bridge that only implements a link, because the link has its own event.
             if owner.entity.startswith("links/"):
                 continue
             change = "was created" if kind is EventKind.BRIDGE_MADE else "was deleted"

@@ -1,4 +1,4 @@
-"""Poll the fault detectors of the features, and record each fault once as an event."""
+"""Check the switches periodically for faults such as loops, and record each fault once as an event."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ POLL_INTERVAL = scaled(10.0)
 Polling is cheap, because the detectors read small OpenFlow tables that are mostly empty.
 """
 RECURRENCE_TIMEOUT = 600.0
-"""A recurring fault causes a new event only if it was absent for this many seconds.
+"""A fault must be absent for this many seconds before it is logged again.
 
-For example, a fault recurs while two clones of a VM keep replacing each other in a MAC table.
+This avoids repeated events, for example while two clones of a VM compete for one MAC address.
 """
 PROBE_TIMEOUT = scaled(1.0)
-"""The detectors run again this many seconds after a probe was sent."""
+"""After a probe packet is sent to confirm a fault, the daemon checks again in this many seconds."""
 
 
 class FaultEvents(Worker, Watcher):
@@ -49,7 +49,7 @@ class FaultEvents(Worker, Watcher):
         """Run all detectors once, and return the number of seconds until the next run."""
         try:
             detections = [detect() for detect in self._detectors]
-        except RetryableError as error:  # An unreachable switch is reported by a separate event.
+        except RetryableError as error:  # Only log an unreachable switch, because it has its own event.
             LOG.debug("cannot check the switches for faults: %s", error)
             return POLL_INTERVAL
         if unprobed := [detection for detection in detections if detection.suspects - self._probed]:

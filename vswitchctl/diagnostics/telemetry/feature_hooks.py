@@ -34,7 +34,7 @@ class FeatureGauge(NamedTuple):
 
 @dataclass(frozen=True)
 class MetricsHooks(Hooks):
-    """The gauges and counters of a feature."""
+    """The Prometheus gauges and counters that a feature, such as NAT, exports."""
 
     module: ClassVar[str] = "metrics"
 
@@ -43,8 +43,7 @@ class MetricsHooks(Hooks):
     counted_tables: frozenset[int] = frozenset()
     """The feature's metrics are computed from the flow counters of these OpenFlow tables."""
     count: Callable[[Intent, Tenants, Counts], Iterable[Increment]] = lambda *_: ()
-    """Return the amounts to add to the feature's counters for the traffic since the last scrape.
+    """Return how much each Prometheus counter has increased since the last scrape.
 
-    A time series is deleted if it is missing from the result. To keep an idle time series, return zero for
-    it.
+    Return zero for an idle counter, because a counter that is missing from the result is deleted.
     """

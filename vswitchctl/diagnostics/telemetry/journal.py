@@ -39,7 +39,7 @@ ALL = EventFilter()
 _number = attrgetter("number")
 
 _FIELDS = set(EventView.model_fields)
-"""All event objects share this set of pydantic field names, which halves their memory use."""
+"""pydantic normally stores a set of field names in each event. Sharing one set halves the memory use."""
 
 Wake = Callable[[], None]
 
@@ -48,9 +48,9 @@ Wake = Callable[[], None]
 class EventBatch:
     """A batch of events for a subscriber, with the oldest event first.
 
-    - `last` is the sequence number of the last event examined. The next read continues after it.
-    - `told` counts the later events that were already reported as lost, to avoid counting them twice.
-    - `more` is true if further matching events are available.
+    - `last` is the sequence number after which the next batch starts.
+    - `told` prevents duplicate loss reports. It counts the events after `last` already reported as lost.
+    - `more` is true if another batch is available.
     """
 
     events: tuple[EventView, ...]
@@ -135,7 +135,10 @@ class Journal:
         self.record_all(new_events)
 
     def record_all(self, new_events: Iterable[NewEvent], share: bytes = b"") -> None:
-        """Append events and notify subscribers. For ACL log lines, `share` identifies the tenant."""
+        """Append events to the journal, and notify the subscribers.
+
+        The buffer for ACL log lines is divided fairly among tenants. `share` identifies the tenant to charge.
+        """
         with self._changed:
             last_number = self._last
             for new_event in new_events:
@@ -163,12 +166,13 @@ class Journal:
     def after(
         self, number: int, event_filter: EventFilter = ALL, limit: int = MAX_BATCH_SIZE, reported: int = 0
     ) -> EventBatch:
-        """Return up to `limit` matching events after the sequence number `number`, oldest first.
+        """Return the next batch of matching events for a subscriber, oldest first.
 
-        If `number` is beyond the newest event, reading starts at the beginning. If events that might have
-        matched were discarded, the batch starts with an `events.lost` event that states their count.
+        `number` is the last sequence number that the subscriber has seen. If it is beyond the newest event,
+        reading starts from the oldest event.
 
-        To avoid counting a lost event twice, set `reported` to the `told` field of the previous batch.
+        If unread events were discarded, the batch starts with an `events.lost` event. Pass `EventBatch.told`
+        from the previous batch as `reported`, so that no loss is reported twice.
         """
         with self._changed:
             if number > self._last:

@@ -25,7 +25,7 @@ class Recorder(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         self._last = after
         if self._down and after.ovs is not None:
-            # Iterate over a copy of the set, because another thread updates the set when a port changes.
+            # Copy the set of down ports before iterating, because another thread may change the set.
             self._down -= {key for key in self._down.copy() if _port_of(after.ovs, key) is None}
         events, self._drifted = derive_events(before, after, pass_changes, self._drifted)
         for event in events:

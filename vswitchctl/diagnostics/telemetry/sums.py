@@ -40,9 +40,9 @@ class Sums:
         self._sums: dict[tuple[str, _Labels], float] = {}
 
     def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
-        """Add the new counter readings to the totals, and yield the totals as Prometheus metrics.
+        """Add the latest traffic to the running totals, and yield the totals as Prometheus metrics.
 
-        If no switch could be read, `names` is None and the totals stay unchanged.
+        If no switch could be read, pass None as `names`. The totals then stay unchanged.
         """
         with self._lock:
             if names is not None:

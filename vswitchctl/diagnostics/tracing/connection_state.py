@@ -27,10 +27,10 @@ from vswitchctl.topology.similar_names import suggest_name
 
 
 class GivenConnection(NamedTuple):
-    """The connection of a traced packet, as the user describes it.
+    """The user's assumptions about the connection to which a traced packet belongs.
 
     - `state` is the ct_state to assume. If it is empty, the state is looked up in conntrack.
-    - `opened` is the 5-tuple of the connection's first packet. It defaults to the traced packet's 5-tuple.
+    - `opened` is the 5-tuple of the packet that opened the connection (default: the traced packet).
     - `error` is true if the traced packet is an ICMP error about the connection.
     """
 

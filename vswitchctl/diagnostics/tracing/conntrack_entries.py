@@ -10,7 +10,7 @@ NEW, ESTABLISHED, REPLY, UNTRACKED = "new|trk", "est|trk", "est|rpl|trk", "inv|t
 RELATED, RELATED_REPLY = "rel|trk", "rel|rpl|trk"
 
 Connection = tuple[str, str, str, str, str]
-"""A `Connection` holds the protocol number, the addresses and the ports of the first packet.
+"""A `Connection` is a 5-tuple: protocol, source IP, destination IP, source port, destination port.
 
 For ICMP, the type and the code replace the ports.
 """
@@ -23,12 +23,13 @@ _PROTOCOL_NAMES = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
 
 
 def match_conntrack_entry(line: str, connection: Connection) -> tuple[str, int] | None:
-    """Return a packet's ct_state and ct_mark if a dpctl/dump-conntrack line is its connection.
+    """Return a packet's ct_state and ct_mark if the packet matches a conntrack entry, or else None.
 
-    An entry that was transferred from another switch is rewritten when its next packet arrives. The result
-    describes the entry after that rewrite.
+    `line` is one entry from dpctl/dump-conntrack. ICMP identifiers are ignored, because a traced packet has
+    none.
 
-    A traced packet has no ICMP identifier, so an echo request matches any ping between the same addresses.
+    An entry that was copied from another switch has a temporary direction and mark until its next packet
+    arrives. The result shows the final values.
     """
     protocol, *ends = connection
     if not line.startswith(f"{_PROTOCOL_NAMES.get(protocol)},"):

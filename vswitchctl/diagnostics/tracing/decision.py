@@ -32,10 +32,7 @@ class Decision(NamedTuple):
 
 
 class FlowOrigins:
-    """Looks up the topology object and the rule, such as an ACL rule, that produced a flow.
-
-    The keys of `owners` are flow cookies without the rule number.
-    """
+    """Uses a flow's cookie to find the configuration that produced the flow, such as an ACL rule."""
 
     def __init__(self, names: HostNames, owners: Mapping[int, Owner]) -> None:
         self.names = names
@@ -60,7 +57,10 @@ class FlowOrigins:
 
 
 class Drop(NamedTuple):
-    """A traced packet that a switch drops. `last` is the index of the packet's final trace step."""
+    """The data needed to explain why a switch dropped a traced packet.
+
+    `last` is the index of the packet's final step in the trace.
+    """
 
     origins: FlowOrigins
     walk: Walk
@@ -73,6 +73,6 @@ class Drop(NamedTuple):
         return self.walk.steps[self.last]
 
     def with_reason(self, reason: str) -> Decision:
-        """Return the trace result 'dropped', with the name of the bridge and the given reason."""
+        """Return a trace result that reads 'dropped on bridge NAME: REASON'."""
         sentence = f"dropped on bridge {self.step.bridge}: {reason}"
         return Decision("dropped", sentence, self.last, reason=reason)

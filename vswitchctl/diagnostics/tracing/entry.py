@@ -21,14 +21,14 @@ from vswitchctl.topology.similar_names import suggest_name
 
 @dataclass(frozen=True)
 class Sender:
-    """The source of a packet, and the port through which the packet enters a managed bridge.
+    """The source of a packet, and the bridge port through which the packet enters Open vSwitch.
 
-    `end` is the name of the source, such as 'web1:eth0' or 'wan'. `via` names the Linux bridge between the
-    source and the port, if there is one.
+    - `end` is the name of the source, such as 'web1:eth0' or 'wan'.
+    - `via` names the Linux bridge that the packet crosses first, if any.
+    - `entity` is the ID of the source in the topology, such as 'nodes/wan'.
+    - `inside` names the network of the source, if known.
 
-    Two fields are set only for a source that is not a VM or namespace interface, such as an uplink:
-    - `entity` identifies the source in the topology, for example 'nodes/wan'.
-    - `inside` names the network of the source, if the network is unambiguous.
+    The last two fields are empty if the source is a VM or a namespace.
     """
 
     stored: Stored
@@ -56,10 +56,10 @@ class Sender:
         return self.topology.endpoint_mac(self.end)
 
     def mac_of(self, address: str) -> str:
-        """Return the source MAC address that the sender uses with an IP address.
+        """Return the source MAC address for packets that have the given source IP address.
 
-        The result is normally the interface's own MAC address. An allowed address pair can require a
-        different MAC address, for example for a VRRP virtual IP.
+        This is normally the interface's own MAC address. Port security may require a different MAC address,
+        for example for a VRRP virtual IP.
         """
         interface = self.topology.interface(self.end) if self.is_end else None
         if interface is None or not address or address in self.addresses(ip_address(address).version):
@@ -112,7 +112,7 @@ def find_sender(names: HostNames, text: str) -> Sender:
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
-    """Look up an endpoint on a remote host by name. Return None if it is local or unknown.
+    """Return the named endpoint if it is on a remote host, and None otherwise.
 
     The `bridge` and `port` fields of the result are not filled in.
     """
@@ -127,11 +127,11 @@ def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
 
 
 def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
-    """Find the port through which the packets of the named source enter Open vSwitch.
+    """Find the bridge port through which a traced packet enters Open vSwitch.
 
-    `text` names an endpoint, an uplink, a Linux bridge, the device of a port, or a bridge. For a bridge,
-    `port` is the number or the device name of the ingress port. Raise NotFound or UserError if the arguments
-    do not identify exactly one port.
+    `text` names the packet's source, such as an endpoint, an uplink or a network device. If `text` names an
+    Open vSwitch bridge, `port` must give the ingress port by number or name. Raise NotFound or UserError
+    unless exactly one port matches.
     """
     stored, name = _resolve_topologies(names, text)
     if port:
@@ -157,7 +157,10 @@ def find_entry(names: HostNames, text: str, port: str = "") -> Sender:
 
 
 def sender_at(names: HostNames, bridge: str, port: int) -> Sender | None:
-    """Return the sender that is connected to a bridge port, or None if the port is not managed."""
+    """Return what is connected to a bridge port, such as a VM interface or an uplink.
+
+    Return None if vswitchctl does not manage the port.
+    """
     owner = names.port_owners.get((bridge, port))
     if owner is None or owner.topology not in names.intent:
         return None
@@ -200,10 +203,11 @@ def _find_sender_by_port(names: HostNames, bridge: str, port: str) -> Sender:
 
 
 def _resolve_topologies(names: HostNames, text: str) -> tuple[list[Stored], str]:
-    """Split 'TOPOLOGY/NAME' into the list of topologies to search and the name to search for.
+    """Parse a name that the user typed, and return (topologies to search, name to find).
 
-    A plain name is searched for in all topologies. If the text names a VM as 'NETWORK/DOMAIN', return the
-    VM's topology and the name of its interface.
+    - 'NAME' searches all topologies.
+    - 'TOPOLOGY/NAME' searches only that topology.
+    - 'NETWORK/VM' resolves to the VM's topology and its interface in that network.
     """
     if vms := vm_endpoints(names.intent, text):
         stored, end = _require_single_match(text, vms)
@@ -243,7 +247,7 @@ def _unknown_endpoint_error(names: HostNames, text: str, name: str) -> NotFound:
 
 
 def _find_node_sender(names: HostNames, stored: Stored, node: str) -> Sender:
-    """Return the managed port that receives the packets of an uplink or a Linux bridge."""
+    """Find the Open vSwitch port to which an uplink or a Linux bridge is connected."""
     for (bridge, port), end in sorted(names.behind.items()):
         if end == node and names.port_owners[bridge, port].topology == stored.topology.name:
             return _require_sender_at(names, bridge, port)

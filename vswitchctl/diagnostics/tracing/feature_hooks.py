@@ -18,11 +18,11 @@ from vswitchctl.pipeline.trace_text import Output
 
 
 class StageSteps(NamedTuple):
-    """The consecutive trace steps of a packet in one group of related OpenFlow tables.
+    """The steps of a packet trace that belong to one processing stage, such as routing.
 
-    - `numbers` holds the indexes of the steps in the trace.
-    - `last_on_bridge` is the index of the packet's last step on the same bridge.
-    - `sender` names the endpoint at the ingress port, or is '' if the port has no endpoint.
+    - `numbers` holds the indexes of these steps in the trace.
+    - `last_on_bridge` is the index of the final step on the current bridge.
+    - `sender` names the endpoint at the ingress port, or is '' if there is none.
     """
 
     numbers: list[int]
@@ -31,10 +31,10 @@ class StageSteps(NamedTuple):
 
 
 class StageDefinition(NamedTuple):
-    """A group of OpenFlow tables that a packet trace shows as one stage.
+    """A group of OpenFlow tables that a packet trace shows as one stage, such as routing.
 
-    `describe` explains what the tables did with the packet. If `describe` does not report a drop in these
-    tables, the trace adds the drop automatically and labels it with `kind`.
+    `describe` explains what the tables did with the packet. It need not report drops, because the trace adds
+    them automatically.
     """
 
     kind: StageKind
@@ -72,11 +72,14 @@ class TraceHooks(Hooks):
     drops: Mapping[int, Callable[[Drop], Decision | None]] = field(default_factory=dict)
     """`drops` maps a table ID to the function that explains why that table dropped a packet."""
     policy_tables: frozenset[int] = frozenset()
-    """If several copies of a packet are dropped, the trace prefers to report a drop in these tables."""
-    find_allowing_step: Callable[[FlowOrigins, Walk, int], int | None] | None = None
-    """Return the index of the trace step in which a rule allowed the packet.
+    """These OpenFlow tables enforce a policy, such as ACLs.
 
-    The last argument is the index of the trace step that delivers the packet.
+    If copies of a packet are dropped in several tables, the trace reports the drop in a policy table.
+    """
+    find_allowing_step: Callable[[FlowOrigins, Walk, int], int | None] | None = None
+    """Return the index of the trace step in which an ACL rule allowed a delivered packet.
+
+    The integer argument is the index of the delivery step.
     """
     describe_crossing: Callable[[Context, Output, str], Stage | None] | None = None
     """Describe, for the trace output, how the packet travels from one bridge to the next."""

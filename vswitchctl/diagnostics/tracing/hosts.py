@@ -33,10 +33,10 @@ V = TypeVar("V", bound=View)
 
 
 class Hosts:
-    """The hosts that one traced packet passes through.
+    """Gives a packet trace access to the hosts that the packet passes through.
 
-    `names` holds the bridge and port names of all hosts that the trace has reached so far. Only the methods
-    `cross` and `ask` may be called concurrently, and each thread must address a different host.
+    The class is not thread-safe, with one exception: threads may call `cross` and `ask` concurrently for
+    different hosts.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class Hosts:
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
     ) -> None:
-        """Initialise the trace with the port names, flow cookies and ovs-appctl of the local host.
+        """Start with the bridges of the local host. Remote hosts are loaded when the trace needs them.
 
         `whole` is a function that reads the topologies of all hosts.
         """
@@ -65,14 +65,14 @@ class Hosts:
 
     @property
     def owners(self) -> Mapping[int, Owner]:
-        """Map each flow cookie, without its rule number, to the topology object that produced it."""
+        """Map flow cookies to the objects that produced the flows, such as networks or ACLs."""
         intent = self.names.intent.items()
         remote_owners = [
             owners_of(stored.topology, stored.places)
             for name, stored in intent
             if name not in self._local_topologies
         ]
-        # ChainMap expects mutable mappings, but callers only read the result.
+        # The type error is harmless: ChainMap expects mutable mappings, but callers never write to it.
         return ChainMap(self._owners, *remote_owners)  # type: ignore[arg-type]
 
     def appctl(self, bridge: str, *command: str) -> str:
@@ -134,7 +134,7 @@ class Hosts:
         self.faults.read_all(filter(None, (self._daemon_host(stored, node) for stored, node in nodes)))
 
     def _daemon_host(self, stored: Stored, node: str) -> str:
-        """Return the host of a node, or '' if the node has no host or its host has no daemon."""
+        """Return the host on which a topology node runs, or '' if no vswitchctl daemon runs there."""
         place = placement(stored.topology).get(node)
         if place is None or is_switch(place):
             return ""
@@ -144,9 +144,10 @@ class Hosts:
         self.names = replace(self.names, intent={**self._read_all_topologies(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
-        """Load the bridges and ports of a node's host, and return the updated name lookup tables.
+        """Prepare the trace to continue on the host where `node` runs, by loading its bridges and ports.
 
-        Raise UserError or Unreachable if the host cannot be queried.
+        Return all bridge and port names loaded so far. Raise UserError or Unreachable if the host cannot be
+        queried.
         """
         if daemon_host := self._daemon_host(stored, node):
             self.faults.require_running(daemon_host)
@@ -189,7 +190,7 @@ class Hosts:
 
 
 def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -> HostNames:
-    """Build the name lookup tables for the bridges and the ports that another host's API reported."""
+    """Convert a remote host's lists of bridges and ports to the lookup tables that a trace uses."""
     keys = {PortKey(view.bridge, view.name): view for view in ports}
     return HostNames(
         {},

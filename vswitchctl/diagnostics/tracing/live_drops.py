@@ -1,13 +1,12 @@
-"""Report the packets that are being dropped, and why, by reading the datapath's megaflow cache.
+"""Report which packets are being dropped, and why, by polling the datapath's megaflow cache.
 
-The datapath caches one flow for each kind of packet, with the headers of the first packet and a counter. A
-cached flow without an output has dropped packets if it is new or its counter has grown. Open vSwitch then
-traces the cached flow to find the OpenFlow flow that caused the drop. This method adds no flows and copies no
-packets, so an interrupted request leaves nothing to clean up.
+A megaflow without an output action drops packets. If such a megaflow is new or its counter has grown, this
+module runs `ofproto/trace` on it to find the cause. No flows are added and no packets are copied, so an
+interrupted request needs no cleanup.
 
-ovs-vswitchd scans the whole cache in its main thread, which also forwards the packets of `netdev` bridges.
-The scan takes 2 us per flow, or 20 us if the flow is printed. A large cache is therefore read only with a
-filter that selects few flows. All requests together use at most a tenth of the time of ovs-vswitchd.
+Dumping the cache occupies the main thread of ovs-vswitchd, which also forwards the packets of `netdev`
+bridges. A dump takes 2 us for each skipped flow and 20 us for each printed flow. A large cache is therefore
+dumped only with a filter, and all dumps together use at most a tenth of the thread's time.
 """
 
 from __future__ import annotations
@@ -54,15 +53,15 @@ MAX_TIME_SHARE = 0.1
 """Dumps of the flow cache may use at most this fraction of the time of ovs-vswitchd."""
 
 MAX_FLOWS = 20_000
-"""A flow cache with more flows than this limit is dumped only with a narrow filter.
+"""If the datapath has more than this many flows, a live trace must filter by ingress port and IP address.
 
-A full dump of this size occupies ovs-vswitchd for 0.4 s and produces 10 MB of text.
+An unfiltered dump of this size occupies ovs-vswitchd for 0.4 s and produces 10 MB of text.
 """
 
 MAX_TRACES = 50
-"""Each poll explains the drops of at most this many datapath flows, starting with the busiest.
+"""After each dump of the datapath, at most this many flows are traced to explain their drops.
 
-The remaining flows are only counted.
+The flows with the most drops are traced first. The remaining flows are only counted.
 """
 
 _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
@@ -113,7 +112,7 @@ class LiveService:
         return parse_ports(self._appctl("dpif/show"))
 
     def _read(self, names: HostNames, selection: LiveFilter, look: PreviousDump) -> list[DroppingFlow]:
-        """Return the cached flows that have dropped packets since the previous dump, the busiest first."""
+        """Return the datapath flows that have dropped packets since the previous dump, busiest first."""
         flows = []
         for kind in sorted({spec.datapath_type for spec in names.bridges.values()}):
             with self._dump_lock:
@@ -184,7 +183,7 @@ class LiveService:
         ):
             return None
         if traced.steps and traced.steps[-1].table == NAT_FRAGMENTS.id:
-            # The table for NAT fragments drops only a redundant copy of a fragment, so no packet is lost.
+            # Ignore drops in the `nat_fragments` table, which only discards duplicate IP fragments.
             return None
         fields = headers_of_drop(growth, traced)
         if tag := vlan_of(traced.flow):
@@ -207,7 +206,7 @@ class LiveService:
         try:
             traced = parse_trace(self._appctl("ofproto/trace", growth.kind, growth.flow.key))
         except (UserError, ValueError):
-            # The cached flow has been deleted since the dump, together with its recirculation state.
+            # `ofproto/trace` fails if the datapath flow and its recirculation state have expired.
             return None
         return traced if traced.steps else None
 
@@ -221,9 +220,12 @@ def is_flood_without_receivers(traced: Traced, port: int) -> bool:
 
 
 def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
-    """Return the headers of dropped packets. A header has a mask if the datapath knows only some bits."""
+    """Return the headers of the packets that a datapath flow dropped.
+
+    If only some bits of a header are known, the header has the form VALUE/MASK.
+    """
     fields = {name: text for name, text in headers(traced.flow).items() if name not in _HIDDEN_FIELDS}
-    if growth.kind == "netdev":  # The userspace datapath stores the complete headers of the first packet.
+    if growth.kind == "netdev":  # The userspace datapath reports exact headers, so no masks are needed.
         return fields
     skipped, masks = wildcarded(growth.flow.key), partly_masked(growth.flow.key)
     return {
@@ -234,17 +236,17 @@ def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
 
 
 def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: Sender) -> Walk:
-    """Build the path of a dropped packet from the trace of its datapath flow.
+    """Build the path of a dropped packet from the output of `ofproto/trace`.
 
-    After a conntrack recirculation, `ofproto/trace` names the ingress bridge, although the packet may be on a
-    later bridge. This function finds the correct bridge from the packet's conntrack zone.
+    After a conntrack recirculation, the output can name the wrong bridge: it always starts at the ingress
+    bridge. This function finds the correct bridge from the packet's conntrack zone.
     """
     zone = _parse_zone(traced.final) or growth.flow.zone
     steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
     zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
     if zone_owner is not None:
         end = zone_owner[0].entity.partition("/")[2]
-        with suppress(NotFound, UserError):  # The endpoint may have been disconnected since the drop.
+        with suppress(NotFound, UserError):  # The lookup fails if the endpoint is no longer connected.
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
             resumed_count = len(list(itertools.takewhile(lambda step: step.bridge == ingress_bridge, steps)))
             steps[:resumed_count] = [step._replace(bridge=bridge) for step in steps[:resumed_count]]
@@ -254,7 +256,7 @@ def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: 
 
 
 def _parse_zone(flow: str) -> int:
-    """Return the packet's last conntrack zone from the zone register, or 0 if the register is unset."""
+    """Return the conntrack zone that is stored in a traced packet's registers, or 0 if there is none."""
     zone = re.search(rf"(?:^|,){ZONE.field.name}=(0x[0-9a-f]+)", flow)
     return (int(zone[1], 16) & ZONE.mask) >> ZONE.offset if zone else 0
 
@@ -276,10 +278,9 @@ class DroppingFlow:
 
 @dataclass
 class PreviousDump:
-    """The counters from the previous dump of the datapath flows, which are used to detect new drops.
+    """Remembers the packet counters of the datapath flows, so that the next dump reveals new drops.
 
-    - `counts[datapath][ufid]` holds the packet counter and the total drops of one flow.
-    - `ports` maps each datapath port to its bridge, device and OpenFlow port number.
+    `counts[datapath][ufid]` is a pair: the flow's last counter value, and its drops since the trace started.
     """
 
     ports: Ports
@@ -310,9 +311,10 @@ class PreviousDump:
         return grown_flows
 
     def place(self, names: HostNames, growth: DroppingFlow, ports: Callable[[], Ports]) -> Sender | None:
-        """Return the sender at the ingress port of a cached flow, or None if the port is not managed.
+        """Return the source of a datapath flow's packets, such as a VM interface or an uplink.
 
-        If the port is unknown, the method calls `ports` to read the datapath's ports again.
+        The source is identified by the flow's ingress port. Return None if vswitchctl does not manage that
+        port.
         """
         key = growth.kind, growth.flow.port
         if key not in self.ports:

@@ -62,9 +62,9 @@ class LiveFilter:
     def text(self, kind: str, ports: Ports, *, large: bool) -> str:
         """Return the `filter=` argument for `dpctl/dump-flows`, or '' to dump all flows.
 
-        Open vSwitch tests the filter only against the first packet of each datapath flow. The filter
-        therefore uses the ingress port and the EtherType, which all packets of a flow share. IP addresses are
-        added only if the flow cache is large.
+        The filter normally uses only the ingress port and the EtherType. Filtering by IP address can miss
+        drops, because Open vSwitch tests only the first packet of each datapath flow. IP addresses are
+        therefore used only if the flow cache is large.
         """
         ethernet = self._exact_value(f.ETH_TYPE)
         words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
@@ -82,7 +82,10 @@ class LiveFilter:
         return parts[0].value if len(parts) == 1 and parts[0].mask == field.full else None
 
     def _address_matches(self) -> list[str]:
-        """Return filter terms for the source and destination IP addresses, if the query has both."""
+        """Return the query's source and destination IP addresses as matches such as 'nw_src=10.0.0.1'.
+
+        The list is empty unless the query has both addresses.
+        """
         ipv4_addresses = self._exact_value(f.IPV4_SRC), self._exact_value(f.IPV4_DST)
         ipv6_addresses = self._exact_value(f.IPV6_SRC), self._exact_value(f.IPV6_DST)
         if None not in ipv4_addresses:
@@ -118,9 +121,10 @@ class LiveFilter:
 
 
 def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
-    """Look up the source of a live trace by name.
+    """Look up the packet source that the user named in `trace --live`.
 
-    A VM or namespace interface may be on any host. Raise NotFound for a remote source of any other kind.
+    A VM or namespace interface may be on any host. Other sources, such as uplinks, must be on this host, or
+    NotFound is raised.
     """
     endpoint = None if port else endpoint_on_other_host(names, text)
     if endpoint is not None:
@@ -148,8 +152,8 @@ def _may_have_value(packet: Headers, name: str, value: str) -> bool:
 def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     """Check whether a dropped packet was sent by `source`.
 
-    A packet is normally recognised by its ingress port. If it arrived over a link between bridges or an
-    uplink, it is recognised by its source MAC or IP address.
+    The ingress port normally identifies the sender. Many senders share an uplink or a link between bridges,
+    so on those ports the source MAC or IP address decides.
     """
     has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
@@ -164,9 +168,9 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
 
 
 def _keeps_in_port(names: HostNames, source: Sender) -> bool:
-    """Check whether the source's packets keep their datapath `in_port` on the whole path.
+    """Check whether packets from `source` keep the same datapath `in_port` on every bridge.
 
-    The `in_port` stays the same if the links between the bridges are patch ports.
+    They do if patch ports connect the bridges. A flow dump can then be filtered by `in_port`.
     """
     topology = source.topology
     for owner, link in names.links.items():

@@ -23,7 +23,7 @@ MAX_HOSTS: Final = 32
 """A live trace watches at most this many remote hosts. Each host needs a thread and a connection."""
 
 IDLE_INTERVAL: Final = 1.0
-"""The merged stream yields an empty batch after this many seconds without a dropped packet."""
+"""If no host reports a dropped packet for this many seconds, a live trace yields an empty result."""
 
 Batches = Iterator[tuple[DroppedPacket, ...]]
 

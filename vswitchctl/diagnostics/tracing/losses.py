@@ -25,10 +25,10 @@ from vswitchctl.pipeline.tables import MTU, ROUTE
 
 
 class Loss(NamedTuple):
-    """The loss of a traced packet because of a fault.
+    """The point at which a fault, such as a failed uplink, stops a traced packet.
 
-    `step` is the last trace step that the packet passes, or -1 if the packet is lost before the first step.
-    `far_bridge` is set if the packet is lost while it travels to another bridge.
+    - `step` is the index of the last trace step that the packet completes, or -1 if there is none.
+    - `far_bridge` names the receiving bridge if the packet is lost between two bridges.
     """
 
     fault: HealthView
@@ -43,7 +43,7 @@ class Loss(NamedTuple):
 
 
 def fault_view(fault: HealthView) -> FaultView:
-    """Convert a health report to the fault view that traces and verifications return."""
+    """Convert a health report to the fault description that `trace` and `verify` show."""
     return FaultView.model_validate(fault, from_attributes=True)
 
 
@@ -61,7 +61,7 @@ class Losses:
         self._size = size
 
     def before_end(self, end: str) -> Loss | None:
-        """Return where a fault stops the packet on its path to the endpoint `end`.
+        """Return where a fault stops the packet on its path to the given endpoint.
 
         Return None if at least one copy of the packet arrives.
         """
@@ -71,7 +71,7 @@ class Losses:
         return losses[0] if losses and all(losses) else None
 
     def before_step(self, step: int) -> Loss | None:
-        """Return the first packet loss that a fault causes on the path to a trace step, or None."""
+        """Return where a fault stops the packet before it completes the given trace step, or None."""
         return next(self._up_to_step(step), None) if self._hosts.faults.blocks_packets else None
 
     def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:
@@ -103,8 +103,7 @@ class Losses:
     def _port_words(self, bridge: str, port: int, device: str) -> str:
         """Describe a port for the user, for example 'at the port that connects web1:eth0 to bridge br0'.
 
-        Most device names are generated and mean little to the user. An uplink is described by its device
-        name, because that name is not generated.
+        The text avoids generated device names, because they mean little to the user.
         """
         names = self._hosts.names
         if (bridge, port) in names.tunnels:

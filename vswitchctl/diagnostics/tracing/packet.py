@@ -17,7 +17,10 @@ from vswitchctl.topology.queries.routing import is_routed, router_of, uplinks_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 EXPERIMENTAL_ETHERTYPE = "0x88b5"
-"""IEEE 802 reserves this EtherType for experiments, and no flow matches on it."""
+"""A trace of a plain Ethernet frame uses this EtherType, because no flow treats it specially.
+
+IEEE 802 reserves the value for experiments.
+"""
 
 OUTSIDE_MAC = "00:00:5e:00:53:01"
 """A packet from outside the topology has this source MAC address by default.
@@ -47,7 +50,7 @@ class Packet:
 
     @property
     def ip_version(self) -> int:
-        """Return 4 or 6, or 0 if the frame has no IP addresses."""
+        """Return the packet's IP version (4 or 6), or 0 if the packet has no IP addresses."""
         if "ipv6_dst" in self.fields or "ipv6_src" in self.fields:
             return 6
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
@@ -61,7 +64,7 @@ class Packet:
         }
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
         fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
-        # The network may use a different VLAN tag at the port through which the reply enters.
+        # Do not copy the request's VLAN tag, because the reply may enter at a port with another tag.
         fields.pop("dl_vlan", None)
         for name, reply_type in (("icmp_type", "0"), ("icmpv6_type", "129")):
             if name in fields:
@@ -131,7 +134,10 @@ def group_mac(source: Sender, address: str) -> str:
 
 
 def exits_to_undeclared(source: Sender) -> frozenset[str]:
-    """Return the uplinks and Linux bridges that may lead to undeclared hosts in the sender's network."""
+    """Return the uplinks and Linux bridges of the sender's network.
+
+    Through them, a packet can reach devices that the topology does not declare.
+    """
     nodes = source.topology.nodes.items()
     linux = (name for name, node in nodes if isinstance(node, LinuxBridge) and node.network == source.network)
     return frozenset({*uplinks_of(source.topology, source.network), *linux})
@@ -201,7 +207,8 @@ def _neighbour_mac(source: Sender, address: str, to: Sender | None) -> str:
 def reply_destination_mac(to: Sender, address: str, source: Sender, request: Packet) -> str:
     """Return the destination MAC address of the reply to a traced packet.
 
-    The endpoint `to` sends the reply to the IP address `address`.
+    `to` is the endpoint that received the packet and now replies. `address` is the destination IP address of
+    the reply.
     """
     if source.is_end:
         return next_mac(to, address, source)
@@ -214,10 +221,9 @@ def reply_destination_mac(to: Sender, address: str, source: Sender, request: Pac
 
 
 def first_packet(request: TraceRequest, headers: Headers, source: Sender, to: Sender | None) -> Packet:
-    """Build the packet to trace.
+    """Build the packet to trace, by adding defaults to the headers that the user has set.
 
-    `headers` contains the headers that the user has set. `to` is None if the destination is not a known
-    endpoint.
+    `to` is the destination endpoint, or None if the destination is not a known endpoint.
     """
     fields = _build_headers(request, headers, source, to)
     return Packet({name: fields[name] for name in sorted(fields, key=_header_order)}, size=request.size)
@@ -245,7 +251,7 @@ def _build_headers(request: TraceRequest, headers: Headers, source: Sender, to: 
 
 
 def _without_ip(headers: Headers) -> Headers:
-    """Remove the keywords 'ip' and 'ipv6', which a protocol keyword such as 'tcp' makes redundant."""
+    """Remove the keywords 'ip' and 'ipv6'. A protocol keyword such as 'tcp' already implies IP."""
     return {name: value for name, value in headers.items() if name not in ("ip", "ipv6")}
 
 
@@ -261,8 +267,8 @@ def _build_frame_headers(
 def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
     """Build the IP and transport headers of a traced packet.
 
-    A protocol in `headers` overrides the protocol in `request`. `ends` maps 'src' and 'dst' to the IP
-    addresses.
+    `ends` holds the source and destination IP addresses. If both `headers` and `request` specify a protocol,
+    `headers` takes precedence.
     """
     kind = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
@@ -359,7 +365,11 @@ def _build_outside_headers(
 
 
 def with_vlan_network(source: Sender, headers: Headers) -> Sender:
-    """Return the sender. For a trunk uplink, set its network from the packet's VLAN tag."""
+    """Return a copy of `source` with the network that the packet's VLAN tag identifies.
+
+    This applies only to a trunk uplink, which carries several networks. Any other source is returned
+    unchanged.
+    """
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
     networks = [network for network, tag in trunk.items() if str(tag) == headers.get("dl_vlan")]
@@ -367,9 +377,9 @@ def with_vlan_network(source: Sender, headers: Headers) -> Sender:
 
 
 def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) -> Headers:
-    """Return the VLAN header that a packet for the endpoint `to` needs at its ingress port.
+    """Return the VLAN tag that an incoming packet needs in order to reach its destination.
 
-    `translated` is true if the packet is sent to an outside NAT address of a router.
+    `translated` is true if the destination IP address is an external NAT address.
     """
     node = source.topology.nodes.get(source.end)
     outer = (
