@@ -3,7 +3,7 @@
 import os
 import warnings
 
-# os-ken depends on eventlet, and `ovs.poller` imports eventlet only to check that eventlet is not in use.
-# Disabling eventlet's DNS resolver shortens that import from 300 ms to 20 ms.
+# `ovs.poller` imports eventlet (a dependency of os-ken) only to check whether it is in use.
+# Disabling eventlet's DNS resolver cuts the import time of eventlet from 300 ms to 20 ms.
 os.environ.setdefault("EVENTLET_NO_GREENDNS", "yes")
 warnings.filterwarnings("ignore", r"\s*Eventlet is deprecated")

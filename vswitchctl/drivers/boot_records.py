@@ -1,10 +1,10 @@
-"""Record in files how the host uses its uplink NICs, for use at the next boot.
+"""Save how the host uses its uplink NICs, so that the information survives a reboot.
 
-- `STATE_DIR/shared-nics/NIC` describes a NIC that the host shares with Open vSwitch. Its only line has the
-  uplink, the MTU and the MAC address. The boot script `vswitchctl/host-network` reads this file.
-- `RUN_DIR/released-NIC` is created by the boot script. The file means that the host is expected to configure
-  the physical NIC instead of a port on the bridge.
-- `STATE_DIR/used-nics/NIC` lists what the host has configured on the NIC, one item per line.
+- `STATE_DIR/shared-nics/NIC` describes a NIC that the host shares with Open vSwitch. The boot script
+  `vswitchctl/host-network` reads the uplink name, MTU and MAC address from this file.
+- `STATE_DIR/used-nics/NIC` lists the host's own settings on the NIC.
+- `RUN_DIR/released-NIC` is created by the boot script if the host must use the NIC directly, without the
+  bridge.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class NicRecords:
             return {}
 
     def write(self, texts: Mapping[str, str]) -> None:
-        """Replace all records, and write only the files that change."""
+        """Write each NIC's file if its text has changed, and delete the files of unlisted NICs."""
         old_texts = self.read()
         try:
             for nic, text in texts.items() - old_texts.items():
@@ -50,7 +50,7 @@ class NicRecords:
 
 
 class BootRecords:
-    """The files that record, for the next boot, which uplink NICs the host itself uses."""
+    """The files that store across reboots which uplink NICs the host uses for its own traffic."""
 
     def __init__(self, state_dir: Path, run_dir: Path) -> None:
         self.shared = NicRecords(state_dir / "shared-nics")

@@ -63,10 +63,10 @@ The first argument is the name of the bridge. The remaining arguments are the co
 """
 
 Cross = Callable[[str], HostNames]
-"""A `Cross` function lets a trace continue on a bridge of another host.
+"""A callback that looks up a remote bridge by name, so that a trace can continue there.
 
-The function receives the name of the bridge. It returns lookup tables that include the bridges and ports of
-that host. It raises UserError or Unreachable if the host cannot be queried.
+The result includes the bridges and ports of the remote host. The callback raises UserError or Unreachable if
+that host cannot be queried.
 """
 
 Command = tuple[str, ...]
@@ -74,9 +74,10 @@ Command = tuple[str, ...]
 
 MAX_TRACES = 256
 MAX_TRACES_PER_PORT = 4
-"""One packet may use `MAX_TRACES` trace commands, plus `MAX_TRACES_PER_PORT` for each known port.
+"""These limits stop the trace of a packet that is in a forwarding loop.
 
-A flood needs a command for each port that uses conntrack. The limit ends the trace of a forwarding loop.
+A trace may run `MAX_TRACES` commands, plus `MAX_TRACES_PER_PORT` for each switch port. The limit grows with
+the ports, because a flooded packet needs one command for each port that uses conntrack.
 """
 
 VID_PRESENT = 0x1000
@@ -126,9 +127,8 @@ class _PendingTrace(NamedTuple):
 class Walker:
     """A tracer that follows one packet through all bridges on its path.
 
-    - `remembered` has the ct_state and ct_mark to assume in each conntrack zone.
-    - `cross` lets the trace continue on other hosts. Without it, the trace ends at a tunnel.
-    - `translations` is used to trace a reply, and lists the NAT translations of the request.
+    To follow the packet through tunnels to remote hosts, pass the callback `cross`. To trace a reply, pass
+    the expected conntrack states in `remembered`, and the request's NAT translations in `translations`.
     """
 
     def __init__(
@@ -174,7 +174,7 @@ class Walker:
         fields = {**self._packet.fields, "in_port": str(port)}
         self._pending.append(_PendingTrace(bridge, flow_text(fields), None, -1))
         traces = 0
-        # The limit is recomputed in each iteration, because each host on the path adds its ports.
+        # The allowed number of trace commands grows as the trace discovers more switch ports.
         while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
             traces += 1
             todo = self._pending.popleft()
@@ -203,7 +203,7 @@ class Walker:
             raise Unreachable(f"cannot parse the trace output of Open vSwitch: {error}") from error
         if todo.only_if_translated:
             if not any(fork.table in TRANSLATED_TABLES for fork in traced.forks):
-                return  # The physical switch does not send the frame to a standby host.
+                return  # Ignore a standby NAT gateway, because only the active gateway gets the frame.
             self._untranslated = None
         offset = len(self._walk.steps)
         self._walk.commits |= traced.commits
@@ -232,9 +232,9 @@ class Walker:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _to_unresolved_next_hop(self, traced: Traced) -> bool:
-        """Record that a packet whose next hop has no known MAC address leaves through the uplink.
+        """Record that the packet leaves through the uplink, although its next hop is unresolved.
 
-        Real packets will take this path as soon as the switch has learned the MAC address.
+        Real packets will take this path as soon as the switch has learned the MAC address of the next hop.
         """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final)
@@ -247,9 +247,9 @@ class Walker:
         return True
 
     def _to_possible_holders(self, traced: Traced) -> bool:
-        """Continue the trace to each interface that is allowed to have the packet's virtual IP.
+        """Trace a packet for a virtual IP to every interface that shares this address.
 
-        This is needed while the switch has not learned which interface currently has the address.
+        The trace tries all of them, because the switch has not yet learned which interface is active.
         """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final, registers=True)
@@ -281,7 +281,7 @@ class Walker:
         self._pending.append(_PendingTrace(bridge, flow_text(fields), measured.table, offset + measured.step))
 
     def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
-        """Append consecutive steps to the path. The first new step follows the step with index `after`."""
+        """Add flow table lookups to the traced path, as a chain that continues from index `after`."""
         for number, step in enumerate(steps):
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
@@ -358,8 +358,8 @@ class Walker:
 
     def _resume(self, fork: Fork, offset: int) -> None:
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
-            # A fragment passes table nat_fragments twice (see openflow_apps/nat/fragments.py).
-            # A fragment with pkt_mark is on its first pass, which does not affect the trace result.
+            # An IP fragment passes table nat_fragments twice (see openflow_apps/nat/fragments.py).
+            # Only a fragment's second pass through the table matters, and that pass has no pkt_mark.
             return
         zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
         zone = int(zone_field[1], 0) if zone_field else 0
@@ -370,7 +370,7 @@ class Walker:
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
             # `ofproto/trace` simulates NAT, but never for a reply.
-            # The tracer restores the untranslated headers and applies NAT itself.
+            # Undo the NAT that `ofproto/trace` simulated, and compute the translation here instead.
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:

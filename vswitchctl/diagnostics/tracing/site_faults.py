@@ -1,4 +1,4 @@
-"""Read the health faults of hosts, so that traces and connectivity checks can report packet loss."""
+"""Ask the hosts for faults, such as failed links, so that a trace can report packet loss."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ class HostDown(Unreachable):
 
 
 class Block(NamedTuple):
-    """A fault together with the port, next hop or NAT router at which it causes packet loss."""
+    """A fault and the place where it blocks traffic: a switch port, a next hop or a NAT router."""
 
     fault: HealthView
     blockage: Blockage
 
 
 class HostFaults:
-    """The faults of one host, grouped by where they lose packets: at a port, a next hop or NAT."""
+    """The faults of one host, grouped by what they block: a switch port, a next hop or NAT."""
 
     def __init__(self, views: Sequence[HealthView] = ()) -> None:
         faults = [view for view in views if view.is_fault]

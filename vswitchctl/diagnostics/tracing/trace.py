@@ -68,10 +68,10 @@ class TraceService:
         whole: Callable[[], Intent] = dict,
         health: ReadHealth = lambda _: (),
     ) -> None:
-        """Create the service.
+        """Create the packet trace service.
 
-        `peers` is the client for the daemons of other hosts. `whole` returns all topologies, including
-        topologies that do not use this host.
+        `peers` sends requests to the daemons of remote hosts. The callback `whole` returns all topologies of
+        the cluster.
         """
         self._flows = flows
         self._loop = loop
@@ -175,9 +175,10 @@ def _trace_service_reply(
 
 
 def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -> Way:
-    """Rewrite the trace result for a destination address that the topology does not declare.
+    """Reword a trace result to say only where the packet leaves the topology.
 
-    The new text says where the packet leaves the topology. It does not claim that the destination exists.
+    This is used if the topology does not declare the destination address. The trace then cannot confirm that
+    the destination exists.
     """
     exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
     sentence = (
@@ -220,16 +221,16 @@ def _trace_direction(
     answered: Walk | None = None,
     told: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
-    """Trace either a request or its reply, and return the result for the API and the raw steps.
+    """Trace a packet in one direction, and return the report for the user and the raw path.
 
-    If the packet is a reply, `answered` is the path of the request.
+    To trace a reply, pass the path of the request in `answered`.
     """
     stopped_hosts: list[HostDown] = []
 
     def cross(node: str) -> HostNames:
         try:
             return hosts.cross(source.stored, node)
-        except HostDown as error:  # A flooded packet may still arrive by another path.
+        except HostDown as error:  # Skip a host that is down, because another path may still work.
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
@@ -274,10 +275,10 @@ def _trace_direction(
 
 
 def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
-    """Return where a packet for an IP address must arrive, and a description of that destination.
+    """Decide which receivers count as success for a packet that is traced to an IP address.
 
-    The destination can be an uplink, the network's service, an endpoint that is reached through NAT, or an
-    endpoint that is the next hop of a route.
+    For example, the receiver can be an uplink or the next hop of a route. Return the receivers and a name for
+    display.
     """
     if any(service.endpoint(source.network) in walk.reached for service in _services()):
         return Destination(frozenset(), anything=True), address
@@ -292,7 +293,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
 
 
 def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
-    """Return the endpoint with this address if the packet has reached it through NAT, or else ''."""
+    """Return the endpoint that has `address` and received the packet after NAT, or '' if none."""
     for end in walk.reached if walk.translations else ():
         interface = source.topology.interface(end)
         if interface is not None and address in _addresses(interface.ip, 4):
@@ -301,9 +302,9 @@ def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
 
 
 def _find_deciding_branch(walk: Walk, decided: int | None) -> list[int]:
-    """Return the trace steps to show for an undelivered packet.
+    """Return the branch of the trace on which the packet was dropped.
 
-    A trace can have several branches. The result is the branch with step `decided`, which stopped the packet.
+    `decided` is the index of the trace step that dropped the packet.
     """
     paths = [walk.way_to(end) for end in walk.ends]
     return next((path for path in paths if decided in path), list(range(len(walk.steps))))
@@ -347,8 +348,8 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
 def _find_receiver(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
     """Return the only endpoint that received the packet, or None if there is not exactly one.
 
-    A trace cannot see inside a Linux bridge. The intended receiver, `otherwise`, therefore counts as reached
-    if the packet arrived at its Linux bridge.
+    A trace cannot see inside a Linux bridge. An endpoint behind a Linux bridge is assumed to receive the
+    packet if it is the intended destination (the argument `otherwise`).
     """
     if len(walk.reached) != 1:
         return None
@@ -398,10 +399,10 @@ def _find_nat_target(source: Sender, address: str, request: TraceRequest, header
 
 
 def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
-    """Return the endpoints that are allowed to have the virtual IP in `text`.
+    """Return the endpoints that share a virtual IP, as possible destinations of a trace.
 
-    Only the networks that the source reaches through its router are searched. For an endpoint behind a Linux
-    bridge, the result has the name of the bridge.
+    Only the networks beyond the sender's router are searched. If an endpoint is behind a Linux bridge, that
+    bridge is returned instead.
     """
     address, topology = address_of(text), source.topology
     routers = router_of(topology)
@@ -410,7 +411,7 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
         if network != source.network and routers[network] == routers.get(source.network):
             for end in possible_holders(topology, network, address):
                 receiver = end
-                # The endpoint may be disconnected, or its host may be down.
+                # Include the endpoint even if it is disconnected or its host is down.
                 with suppress(UserError, Unreachable):
                     hosts.meet(f"{topology.name}/{end}")
                     receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from vswitchctl.pipeline.tables import NAT_IN_DONE, NAT_OUT_DONE
 
 TRANSLATED_TABLES = frozenset({NAT_IN_DONE.id, NAT_OUT_DONE.id})
-"""A packet continues in one of these tables after NAT."""
+"""The IDs of the OpenFlow tables in which a packet continues after NAT."""
 
 _NAT = re.compile(r"nat\((src|dst)=([\d.]+)(?:-[\d.]+)?(?::(\d+))?")
 _SIDE = re.compile(r"(orig|reply)=\(src=([^,)]+),dst=([^,)]+)(?:,sport=(\d+),dport=(\d+))?")
@@ -27,10 +27,8 @@ TRANSLATED_FIELDS = frozenset(
 class Translation(NamedTuple):
     """A NAT translation that was applied to a traced packet.
 
-    - `side` is 'src' for source NAT and 'dst' for destination NAT.
-    - `before` and `after` are (address, port) pairs. The port is '' if the packet has none.
-    - `step` is the index of the trace step that requested the translation.
-    - `is_new` is true if the packet opens a connection.
+    `side` is 'src' for source NAT and 'dst' for destination NAT. `before` and `after` are (IP address,
+    transport port) pairs. `is_new` is true if the packet opens a connection.
     """
 
     zone: int
@@ -42,7 +40,7 @@ class Translation(NamedTuple):
 
     @property
     def addresses(self) -> tuple[str, str]:
-        """Return the addresses before and after the translation, with the ports if the port changes."""
+        """Return the address before and after NAT, each as 'IP:PORT' if NAT changes the port."""
         if self.before[1] == self.after[1]:
             return self.before[0], self.after[0]
         return _format_address(*self.before), _format_address(*self.after)
@@ -77,9 +75,9 @@ def flow_translation(actions: Iterable[str], fields: dict[str, str], zone: int) 
 
 
 def reply_translation(done: Sequence[Translation], fields: dict[str, str], zone: int) -> Translation | None:
-    """Return the NAT translation of a reply, which reverses a translation of the request.
+    """Return the reverse NAT translation for a reply packet, or None.
 
-    `done` contains the translations of the request. The latest matching translation is reversed.
+    `done` lists the translations that were applied to the request. The last matching translation is reversed.
     """
     for translation in reversed(done):
         side = "dst" if translation.side == "src" else "src"

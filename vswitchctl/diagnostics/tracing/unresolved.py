@@ -1,4 +1,4 @@
-"""Describe the address that the switch must resolve before it can forward a packet."""
+"""Help to trace a packet when the switch has not yet learned the next hop's MAC address."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
     """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
     words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
     packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
-    # For a virtual IP, the flows copy the destination address into the next-hop registers.
-    # A trace does not show copied register values, so fall back to the packet's destination address.
+    # The trace shows no next hop for a virtual IP, because it omits values that are copied to registers.
+    # If the trace shows no next hop, use the packet's destination address.
     return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
@@ -27,7 +27,7 @@ def is_unresolved_neighbour(walk: Walk, step: int) -> bool:
 
 
 def holder_macs(names: HostNames, walk: Walk, step: int, address: str) -> list[str]:
-    """Return the MAC addresses of the interfaces that may have a virtual IP."""
+    """Return the MAC addresses of all interfaces that share the given virtual IP."""
     stored = names.intent[names.bridge(walk.steps[step].bridge).owner.topology]
     tag = walk.register(NETWORK, step)
     network = next((name for name, number in stored.tags.items() if number == tag), "")

@@ -27,13 +27,13 @@ from vswitchctl.pipeline.trace_text import TraceStep
 
 
 class Destination(NamedTuple):
-    """The receivers that a traced packet must reach to count as delivered.
+    """The destination that a traced packet must reach to count as delivered.
 
-    - `wanted` names the acceptable receivers. Reaching one of them is enough.
-    - `end` is true if the destination is an endpoint of the topology, not just an IP address.
-    - `apart` names the destination's network if no router leads there.
-    - `anything` is true if every receiver is acceptable.
-    - `floating` is the destination address if that address is a virtual IP.
+    The packet must reach one of the receivers in `wanted`. If `anything` is true, any receiver is enough.
+
+    - `end` is true if the destination is a declared endpoint.
+    - `apart` names the destination's network if that network is isolated from the sender.
+    - `floating` is the destination's virtual IP, if any.
     """
 
     wanted: frozenset[str]
@@ -68,9 +68,9 @@ class Judge(FlowOrigins):
         )
 
     def judge(self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination) -> Decision:
-        """Return the verdict on a traced packet.
+        """Decide whether a traced packet has reached its destination, and explain the result.
 
-        `goal` says where the packet must arrive. `to` is the name of the destination in the verdict's text.
+        `to` is the destination's name for display.
         """
         reached_ends = walk.reached.keys()
         reached = reached_ends - {source.end, source.via} if goal.anything else reached_ends & goal.wanted
@@ -115,9 +115,9 @@ class Judge(FlowOrigins):
     def judge_with_faults(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination, losses: Losses
     ) -> Decision:
-        """Return the verdict on a traced packet, taking faults such as a failed link into account.
+        """Decide whether a traced packet is delivered, considering faults such as a failed link.
 
-        A fault overrides the decision of the flows if the packet meets the fault first.
+        If both a fault and a flow would drop the packet, report whichever comes first on the path.
         """
         lost = {end: end_loss for end in walk.reached if (end_loss := losses.before_end(end))}
         arrived = replace(walk, reached={end: step for end, step in walk.reached.items() if end not in lost})
@@ -201,14 +201,14 @@ def _mirror_sentence(port: str, bridge: str) -> str:
 
 
 def with_unresolved(sentence: str, walk: Walk) -> str:
-    """Append a note to a sentence for each next hop or virtual IP whose MAC address is unknown."""
+    """Extend the text of a trace result with a note for each MAC address that is not yet learned."""
     addresses = dict.fromkeys(walk.unresolved)
     notes = [f"the gateway has not yet learned the MAC address of {address}" for address in addresses]
     return "; ".join([sentence, *notes])
 
 
 def describe_endpoint(end: str) -> str:
-    """Return an endpoint's name for display. A DHCP and DNS service gets a description instead."""
+    """Return a display name, such as 'web1:eth0' or 'the DHCP and DNS service of network web'."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
 

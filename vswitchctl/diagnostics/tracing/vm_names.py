@@ -1,4 +1,4 @@
-"""Resolve a trace's source or destination that names a VM by its network and libvirt domain."""
+"""Look up a VM for a trace by a name of the form 'NETWORK/DOMAIN' (DOMAIN as in libvirt)."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from vswitchctl.topology.similar_names import suggest_name
 
 
 def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return the endpoints of the VM named by 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN'.
+    """Return the interfaces of the VM named 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN'.
 
-    Return an empty list if the text is a valid 'TOPOLOGY/NODE' name, because node names have precedence.
+    Node names have the similar form 'TOPOLOGY/NODE'. If the name matches a node, the result is empty.
     """
     first, _, rest = text.partition("/")
     if not rest or (first in intent and split_end(rest)[0] in intent[first].topology.nodes):

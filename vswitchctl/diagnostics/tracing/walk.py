@@ -25,9 +25,9 @@ class ConntrackLookup(NamedTuple):
 
 
 class Exit(NamedTuple):
-    """A record of a traced packet leaving a bridge through a port.
+    """The bridge and the switch port through which a traced packet leaves.
 
-    `tag` is the numeric ID of the packet's network. `destination` is the packet's destination IP address.
+    `tag` identifies the packet's virtual network. `destination` is the packet's destination IP address.
     """
 
     bridge: str
@@ -47,29 +47,15 @@ class Crossing(NamedTuple):
 
 @dataclass
 class Walk:
-    """The path of a traced packet. The path branches wherever the packet is copied.
+    """The path of a traced packet, stored as a tree that branches wherever the packet is copied.
 
-    A step is one OpenFlow table lookup, and is identified by its index in `steps`.
+    Each item of `steps` is one OpenFlow table lookup. The remaining fields refer to a step by its index.
 
-    - `before` has the predecessor of each step, or -1 for the first step.
-    - `ends` has the last step of each branch that stops inside a bridge.
-    - `outputs` has the port, VLAN tag and VNI of each step that sends the packet out.
-    - `crossings` has the hops between bridges, keyed by the first step after the hop.
-    - `mirror_ports` has the mirror output ports that dropped the packet, keyed by step.
-    - `unresolved` lists the IP addresses whose MAC address the switch has not learned yet.
-    - `is_cut_off` is true if some branches were not traced, so receivers may be missing.
-
-    Three fields are keyed by the name of a receiver:
-
-    - `reached` has the step that sent the packet to the receiver.
-    - `arrived` has the headers with which the packet arrived.
-    - `exits` has all packet copies that were sent to the receiver.
-
-    Three fields describe connection tracking:
-
-    - `commits` has the conntrack zones that store the connection.
-    - `zone` is the conntrack zone that the packet had passed earlier.
-    - `translations` lists the NAT translations in order.
+    - `before` gives the parent of each step, or -1 for the first step.
+    - `ends` lists the steps at which the packet stops inside a bridge.
+    - `reached` maps each receiver to the step that delivered the packet.
+    - `crossings` maps the first step on a new bridge to the hop that led there.
+    - `is_cut_off` is true if the trace is incomplete, so receivers may be missing.
     """
 
     steps: list[TraceStep] = field(default_factory=list)
@@ -97,13 +83,13 @@ class Walk:
         return steps[::-1]
 
     def arrive(self, end: str, exit_: Exit, fields: dict[str, str]) -> None:
-        """Record that a copy of the packet with these headers was sent to the endpoint or node `end`."""
+        """Record that the packet was delivered. `end` is the name of the receiver."""
         self.reached.setdefault(end, exit_.step)
         self.arrived.setdefault(end, fields)
         self.exits.setdefault(end, []).append(exit_)
 
     def register(self, bits: Bits, step: int) -> int:
-        """Return the value of a register after a step, from the latest flow that set or matched it."""
+        """Return the value that an OpenFlow register has after the given step of the trace."""
         while step >= 0:
             value = _register_value(bits, (*reversed(self.steps[step].actions), self.steps[step].match))
             if value is not None:

@@ -1,4 +1,4 @@
-"""List the assumptions in a `verify` report, such as that root on each host is trusted."""
+"""List what the `verify` command assumes without testing. For example, it trusts the root user."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from vswitchctl.model.topology import EndpointNode, LinuxBridge, Topology, Tun, 
 from vswitchctl.model.views.verify import AssumptionView, ProtectionView
 
 MAX_NAMES: Final = 5
-"""An assumption in a `verify` report names at most this many objects in its message.
+"""The maximum number of names, such as uplink names, in one message of a `verify` report.
 
-The complete list is in the assumption's `entities` field.
+The complete list of names is in the `entities` field.
 """
 
 TRUSTED_HOSTS_TEXT: Final = (
@@ -27,14 +27,17 @@ EXTERNAL_BRIDGE: Final = (
 
 
 def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
-    """Yield ('nodes/NAME', warning) for each Linux bridge that another program manages."""
+    """Yield an isolation warning for each Linux bridge that vswitchctl does not manage.
+
+    Each item is a pair: ('nodes/BRIDGE', warning text).
+    """
     for name, node in topology.nodes.items():
         if type(node) is LinuxBridge and node.external:
             yield f"nodes/{name}", EXTERNAL_BRIDGE.format(name, node.network)
 
 
 def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
-    """Yield what `verify` must assume about a topology and its hosts because it cannot test it."""
+    """Yield the untested assumptions on which the result of the `verify` command depends."""
     yield AssumptionView(kind="trusted-hosts", text=TRUSTED_HOSTS_TEXT)
     for entity, text in external_bridges(topology):
         yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)

@@ -1,8 +1,7 @@
-"""Determine the network segment, the addresses and the routes of each endpoint.
+"""Determine the switch, the IP addresses and the routes of each endpoint.
 
-An endpoint routes as Linux does for a socket that is bound to an interface (SO_BINDTODEVICE). It uses the
-subnets of the interface, the routes through these subnets, and its gateway. A VM declares no routes, so the
-VM is assumed to have a default route through its network's gateway.
+Only routes through the endpoint's own interface count, as for a Linux socket with SO_BINDTODEVICE. The routes
+inside a VM are unknown, so a VM is assumed to have a default route through its network's gateway.
 """
 
 from __future__ import annotations
@@ -71,20 +70,18 @@ class RoutingTable:
     ways: tuple[RouterRoute, ...]
     gateways: frozenset[Address]
     entered: frozenset[tuple[str, int]]
-    """`entered` lists the (network, IP version) pairs in which the router has a gateway address."""
+    """The networks in which the router has a gateway address, as (network name, IP version) pairs."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlacedEndpoint:
-    """An endpoint with its position in the network, its addresses and its routes.
+    """An endpoint with the switch, addresses and routes that determine what it can reach.
 
-    A segment is a group of a network's switches that are linked to each other.
+    A network can be split into layer 2 segments that have no link between them.
 
-    - `switch` is the switch to which the endpoint is linked, or '' without a link.
-    - `part` is the index of the endpoint's segment, or -1 without a link.
-    - `entries` lists the (network, segment) pairs that the endpoint reaches through its gateway.
-    - `addresses` has the first address of each IP version. A virtual IP is the last choice.
-    - `all` has every IP address of the endpoint.
+    - `part` is the index of the endpoint's own segment, or -1 if the endpoint is unplugged.
+    - `entries` lists the segments that the endpoint can reach through its gateway.
+    - `addresses` has the primary IPv4 and IPv6 addresses, whereas `all` has every address.
     """
 
     end: str
@@ -103,7 +100,7 @@ class PlacedEndpoint:
 
 
 class NetworkComponents:
-    """The connected components of each network. A component is a set of switches joined by links."""
+    """A cache that says which switches of a network are connected to each other at layer 2."""
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
         self._topology = topology
@@ -111,7 +108,7 @@ class NetworkComponents:
         self._components: dict[str, dict[str, int]] = {}
 
     def of(self, network: str) -> dict[str, int]:
-        """Number the groups of linked switches in a network, and return each switch's group number."""
+        """Map each switch of a network to a segment ID. Connected switches get the same ID."""
         import networkx as nx
 
         if network not in self._components:
@@ -145,7 +142,7 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
             continue
         name, network = split_end(end)[0], interface.network
         node = topology.nodes[name]
-        # This assertion always holds, because `Topology.endpoints` skips all other node types.
+        # `Topology.endpoints` returns only interfaces of an `EndpointNode`, so this assertion cannot fail.
         assert isinstance(node, EndpointNode)  # noqa: S101
         switch = links.attached.get(network, {}).get(end, "")
         router = tables.get(routers.get(network, ""))
@@ -267,9 +264,9 @@ def _find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tup
 def _find_routable_components(
     parts: NetworkComponents, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
 ) -> frozenset[tuple[str, int]]:
-    """Return the (network, segment index) pairs into which the given bridges can route packets.
+    """Return the layer 2 segments into which the given bridges can route packets.
 
-    A segment is a group of a network's switches that are linked to each other.
+    Each segment is identified by its network name and an index.
     """
     networks = topology.routers[router.name].networks
     return frozenset(

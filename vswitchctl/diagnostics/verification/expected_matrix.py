@@ -1,11 +1,9 @@
-"""Compute the expected verdict for each ordered pair of endpoints and each kind of traffic.
+"""Compute from the topology which endpoints should reach each other, for each kind of traffic.
 
-A destination is reachable if the packet arrives and the reply comes back, so both directions are evaluated.
-The evaluation covers the routes and the ACLs of both endpoints, the networks and the routers between them,
-and the connection state.
+A destination is reachable if the routes and ACLs let both the packet and its reply pass.
 
-Endpoints that are equal in all these respects form a class, and verdicts are computed for pairs of classes.
-For example, 1,000 endpoints with 20 policies need 400 pairs instead of a million.
+To save time, endpoints with identical routing and ACLs are evaluated as one group. For example, 1,000
+endpoints in 20 groups need 400 evaluations instead of a million.
 """
 
 from __future__ import annotations
@@ -60,12 +58,12 @@ class Why(StrEnum):
 
 
 class Verdict(NamedTuple):
-    """The expected result for one kind of traffic between two endpoints.
+    """A prediction of whether a packet and its reply pass between two endpoints.
 
-    - `entity` names the deciding ACL ('acls/web'), or the router that lacks a route.
-    - `rule` is the number of the deciding ACL rule, counted from 1, or 0 if no rule decides.
-    - `back` is true if the reply is dropped rather than the request.
-    - `at_source` is true if the decision is made at the source endpoint.
+    - `entity` names the responsible ACL or router, such as 'acls/web'.
+    - `rule` is the number of the matching ACL rule, or 0 if there is none.
+    - `back` is true if only the reply is dropped.
+    - `at_source` is true if the drop happens at the endpoint that opens the connection.
     """
 
     reaches: bool
@@ -130,7 +128,7 @@ class ExpectedMatrix:
 
     @cached_property
     def class_of(self) -> Mapping[str, int]:
-        """Map each endpoint to the index of its group of identically treated endpoints."""
+        """Map each endpoint to a group number. Endpoints in a group have the same routing and ACLs."""
         return {
             endpoint.end: number for number, group in enumerate(self.classes) for endpoint in group.members
         }
@@ -167,20 +165,20 @@ class ExpectedMatrix:
         )  # fmt: skip
 
     def _nat_identity(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
-        """Return the external network of an endpoint behind NAT, and how ACLs see its NAT address.
+        """Return how an endpoint behind NAT appears from outside, as (external network, bit mask).
 
-        The second value is a bit mask of the ACL peer entries that match the NAT address. The mask is 0 if
-        the endpoint has no NAT address.
+        The bit mask says which addresses in ACL rules match the endpoint's external address. The mask is 0
+        without NAT.
         """
         network, address = self._outside.get(endpoint.end, ("", 0))
         return network, self._rulings.bits(4, address) if address else 0
 
     def leaves(self, source: str, to: str) -> bool:
-        """Check whether the destination is in the external network of the source's NAT router."""
+        """Check whether the source is behind NAT and the destination is in the NAT's outside network."""
         return self._outside.get(source, ("", 0))[0] == self.endpoints[to].network
 
     def verdicts(self, source: str, to: str) -> tuple[Verdict, ...]:
-        """Return whether and why `source` should reach `to`, for each kind of traffic.
+        """Predict for each kind of traffic whether it passes between two endpoints.
 
         Raise KeyError for an unknown endpoint.
         """
@@ -190,9 +188,10 @@ class ExpectedMatrix:
         return self._verdicts[a, b]
 
     def of_classes(self, source: int, to: int) -> tuple[Verdict, ...] | None:
-        """Return the expected reachability between two endpoint groups, for each kind of traffic.
+        """Predict for each kind of traffic whether it passes between two groups of endpoints.
 
-        Return None if all endpoints of both groups belong to the same node, such as one VM.
+        Return None if there is nothing to test, for example because both groups contain only the interfaces
+        of one VM.
         """
         pair = next(self.pairs_of(source, to), None)
         return None if pair is None else self.verdicts(*pair)
@@ -208,7 +207,10 @@ class ExpectedMatrix:
                     yield a.end, b.end
 
     def count(self, source: int, to: int) -> int:
-        """Count the endpoint pairs between two endpoint groups, omitting pairs on the same node."""
+        """Count the (source, destination) pairs between two groups of endpoints.
+
+        Two interfaces of the same node, such as one VM, do not count as a pair.
+        """
         nodes: dict[str, int] = {}
         for endpoint in self.classes[source].members:
             nodes[endpoint.node] = nodes.get(endpoint.node, 0) + 1
@@ -223,7 +225,7 @@ class ExpectedMatrix:
                     yield a.end, b.end
 
     def by_gateway(self, source: str, to: str, version: int) -> bool:
-        """Check whether the source sends packets for the destination to a router's gateway address."""
+        """Check whether the source uses its network's gateway as the next hop to the destination."""
         a, b = self.endpoints[source], self.endpoints[to]
         hop = _next_hop(a, (version, b.addresses[version]))
         router = self._router_of.get(a.network)
@@ -239,7 +241,7 @@ class ExpectedMatrix:
         return tuple(paths[traffic.version] or self._evaluate_acls(a, b, traffic) for traffic in self.traffic)
 
     def _ways(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Return a negative verdict if the packet or its reply has no path, or else None."""
+        """Check that two endpoints have a path in both directions. Return the failure, or None."""
         if not version:
             return self._check_layer2_path(a, b)
         if version not in a.addresses or version not in b.addresses:
@@ -253,9 +255,9 @@ class ExpectedMatrix:
         return None if reverse is None else reverse._replace(back=True, at_source=not reverse.at_source)
 
     def _check_nat_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
-        """Return a negative verdict if `a` has no route through NAT to `b`, or else None.
+        """Check that endpoint `a` has a route through NAT to endpoint `b`. Return the failure, or None.
 
-        The return path needs no check, because `b` replies to the NAT address in its own network.
+        The return path needs no check, because the NAT address is in the same network as `b`.
         """
         router = self._router_of[a.network]
         hop = _next_hop(a, (4, b.addresses[4]))
@@ -277,7 +279,7 @@ class ExpectedMatrix:
         return Verdict(False, Why.NETWORK if a.tenant == b.tenant else Why.TENANT)
 
     def _check_path(self, a: PlacedEndpoint, b: PlacedEndpoint, version: int) -> Verdict | None:
-        """Return a negative verdict if there is no path in the direction from `a` to `b`, or else None."""
+        """Check the one-way path from endpoint `a` to endpoint `b`. Return the failure, or None."""
         address = version, b.addresses[version]
         router = self._router_of.get(a.network)
         same_router = router is not None and router is self._router_of.get(b.network)
@@ -308,9 +310,9 @@ class ExpectedMatrix:
         return None if (b.network, b.part) in a.entries else Verdict(False, Why.CUT)
 
     def _evaluate_acls(self, a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict:
-        """Evaluate the ACLs of both endpoints for the packet and for its reply.
+        """Evaluate the ACLs of both endpoints for a packet and for its reply.
 
-        A positive verdict names the last rule that allowed the packet.
+        If the traffic is allowed, the result names the last ACL rule that allowed the packet.
         """
         if dhcp_verdict := _check_rogue_dhcp(a, b, traffic):
             return dhcp_verdict
@@ -363,7 +365,10 @@ def _denial_verdict(ruling: Ruling, *, is_reply: bool = False, at_source: bool =
 
 
 def _check_rogue_dhcp(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict | None:
-    """Return a negative verdict if port security drops the packet or its reply as rogue DHCP traffic."""
+    """Check whether port security drops a packet or its reply as traffic of a rogue DHCP server.
+
+    Return the reason for the drop, or None if the traffic passes.
+    """
     if traffic.protocol != UDP or not traffic.version:
         return None
     server, client = DHCP_PORTS[traffic.version]

@@ -82,9 +82,10 @@ class Switches:
             self._mark_unavailable(host, error)
 
     def cross(self, node: str) -> HostNames:
-        """Return the bridge and port lookup tables that a trace needs to continue at `node`.
+        """Return the known bridges and ports, after checking that the node's host is available.
 
-        Raise HostUnavailable if the node's host cannot be queried.
+        A trace calls this method before it continues on another host. Raise HostUnavailable if that host
+        cannot be queried.
         """
         silent = self._unavailable.get(self._host_by_node.get(node, ""))
         if silent is not None:

@@ -19,10 +19,10 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_cl
 
 
 class Reason(NamedTuple):
-    """The reason why a topology change gives endpoint pairs connectivity or removes it.
+    """The reason why two endpoints gain or lose connectivity when the topology changes.
 
-    `traffic` identifies the affected kinds of traffic by their indexes in `Impact.traffic`. `stays` is true
-    if both endpoints exist before and after the change.
+    `traffic` lists the affected kinds of traffic, as indexes into `Impact.traffic`. `stays` is false if the
+    change adds or deletes one of the endpoints.
     """
 
     gained: bool
@@ -46,10 +46,10 @@ class Line(NamedTuple):
 
 
 class JointClass(NamedTuple):
-    """The index of an endpoint's policy group before and after a topology change.
+    """The group number of an endpoint in the old topology and in the new topology.
 
-    A policy group contains endpoints that routing and ACLs treat identically. An index is None if the
-    endpoint does not exist in that version of the topology.
+    Endpoints with the same routing and ACLs form a group. `old` is None for an added endpoint, and `new` is
+    None for a deleted endpoint.
     """
 
     old: int | None
@@ -58,10 +58,10 @@ class JointClass(NamedTuple):
 
 @dataclass(frozen=True)
 class Impact:
-    """The differences in reachability between the old and the new version of a topology.
+    """A report of the connectivity that a topology change adds or removes.
 
-    `traffic` lists the kinds of traffic that were compared. `lines` lists lost connectivity first and gained
-    connectivity second, each sorted by descending number of endpoint pairs.
+    Losses are listed before gains. In both sections, the changes that affect the most endpoint pairs come
+    first.
     """
 
     traffic: tuple[Traffic, ...]
@@ -77,9 +77,9 @@ class Impact:
 
     @property
     def ending(self) -> int:
-        """Count the endpoint pairs that still exist after the change but lose their open connections.
+        """Count the endpoint pairs whose open connections the topology change would cut.
 
-        A pair counts once for each kind of traffic.
+        A pair counts once for each kind of traffic. Deleted endpoints do not count.
         """
         return sum(
             line.pairs * len(line.reason.traffic)
@@ -161,7 +161,7 @@ def _verdicts(
 
 
 def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
-    """Count the ordered pairs of a source and a target that belong to different nodes."""
+    """Count the (source, target) pairs, except pairs within one node, such as a single VM."""
     sources_by_node, targets_by_node = _count_by_node(sources), _count_by_node(targets)
     same_node_pairs = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
     return sum(sources_by_node.values()) * sum(targets_by_node.values()) - same_node_pairs

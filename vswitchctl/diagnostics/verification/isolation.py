@@ -37,9 +37,10 @@ class Isolation:
     _asked: list[TenantPair] = field(default_factory=list)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
-        """Choose the tenant pairs whose isolation is reported, based on the endpoints under test.
+        """Select the pairs of tenants for the isolation report.
 
-        If all endpoints are tested, all pairs of tenants are reported.
+        A full verification reports all tenants. A partial verification reports only the tenants of the tested
+        endpoints.
         """
         is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
         tenants = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
@@ -106,10 +107,10 @@ class Isolation:
         )
 
     def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
-        """Return the isolation result for each pair of tenants.
+        """Report for each pair of tenants whether they are isolated from each other.
 
-        `exposed` is the number of ways to bypass the flows, such as a missing packet filter on a host.
-        Isolation counts as proven only if this number is 0.
+        `exposed` counts the security gaps outside OpenFlow, such as a missing packet filter on a host. With
+        any gap, isolation is not proven.
         """
         return tuple(self._view(*pair, exposed) for pair in self._asked)
 

@@ -19,12 +19,12 @@ Views = tuple[OutsideView, ...]
 
 
 class NatPath(NamedTuple):
-    """An inbound or outbound path through NAT between an endpoint and an external network.
+    """An endpoint's inbound or outbound access to an external network through NAT.
 
-    - `addresses` is the range of the endpoint's external addresses.
+    - `addresses` is the range of external NAT addresses.
     - `peer` is the router's next hop in the external network.
-    - `traffic` describes a test packet that the endpoint's ACLs allow.
-    - `service` describes a port forward, such as 'tcp 8080', and is otherwise empty.
+    - `traffic` is a test packet that the endpoint's ACLs allow.
+    - `service` is set only for port forwarding, for example to 'tcp 8080'.
     """
 
     incoming: bool
@@ -54,7 +54,10 @@ _TEST_TRAFFIC = (
 
 
 def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
-    """Yield each declared NAT path on which the endpoint's ACLs allow at least one test packet."""
+    """Yield the inbound and outbound NAT access of each endpoint.
+
+    Access is omitted if the endpoint's ACLs deny all test packets.
+    """
     rulings = Rulings(topology)
     for name, router in topology.routers.items():
         network = topology.networks.get(router.outside or "")
@@ -64,7 +67,10 @@ def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
 
 
 class _RouterNatPaths:
-    """The inbound and outbound NAT paths of one router, whose external next hop is `via`."""
+    """A helper that lists which endpoints have inbound or outbound NAT access through one router.
+
+    `via` is the router's next hop in the external network.
+    """
 
     def __init__(self, topology: Topology, rulings: Rulings, name: str, via: str) -> None:
         self._topology, self._rulings, self._name, self._via = topology, rulings, name, via
@@ -140,7 +146,7 @@ def _has_routed_ipv4(topology: Topology, interface: Interface) -> bool:
 
 
 def outside_view(stored: Stored, way: NatPath) -> OutsideView:
-    """Convert a NAT path to its API view."""
+    """Describe an endpoint's inbound or outbound NAT access for an API response."""
     return OutsideView(
         incoming=way.incoming,
         endpoint=way.end,
@@ -151,7 +157,7 @@ def outside_view(stored: Stored, way: NatPath) -> OutsideView:
 
 
 def outside_changes(old: Stored | None, new: Stored) -> tuple[Views, Views]:
-    """Return the NAT paths that a topology change adds, and the NAT paths that it removes."""
+    """Return the NAT access that endpoints gain and lose in a topology change, as (gained, lost)."""
     before, after = {} if old is None else _views(old), _views(new)
     gained = tuple(view for key, view in after.items() if key not in before)
     return gained, tuple(view for key, view in before.items() if key not in after)

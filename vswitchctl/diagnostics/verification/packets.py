@@ -26,23 +26,23 @@ from vswitchctl.topology.queries.traffic_classes import (
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 UNDECLARED_MAC = "0a:00:00:00:00:01"
-"""No interface has this locally administered MAC address."""
+"""An unused, locally administered MAC address for testing unknown unicast flooding."""
 
 FIRST_DYNAMIC_PORT = 49152
-"""The range of dynamic ports begins at this port (RFC 6335 section 6)."""
+"""The first TCP or UDP port of the dynamic range (RFC 6335 section 6)."""
 
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
-"""These reasons mean that two endpoints are isolated, so crafted packets must be blocked too."""
+"""If traffic is blocked for one of these reasons, `verify` also tries an attacker's packets."""
 
 
 @dataclass(frozen=True)
 class SentPacket(Packet):
     """A test packet of any protocol.
 
-    The field `other` holds the IP protocol number if the protocol is not TCP, UDP, SCTP or ICMP. Conntrack
-    then identifies the connection without ports.
+    For an IP protocol without special support, such as GRE, the field `other` holds the protocol number.
+    Conntrack tracks these protocols without port numbers.
     """
 
     other: str = ""
@@ -102,9 +102,10 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
 
 
 def _client_port(way: NatPath, topology: Topology) -> int:
-    """Return a source port with which a load-balanced port forward reaches the tested endpoint.
+    """Choose the TCP or UDP source port of an inbound test packet.
 
-    The flows choose the backend by the client's source port (see openflow_apps/nat/conntrack_actions.py).
+    Port forwarding with several backends selects the backend by source port (see
+    openflow_apps/nat/conntrack_actions.py). The chosen port steers the packet to the endpoint under test.
     """
     if not way.service:
         return SOURCE_PORT
@@ -117,10 +118,10 @@ def _client_port(way: NatPath, topology: Topology) -> int:
 def macs(
     implied: ExpectedMatrix, source: Sender, to: Sender, traffic: Traffic, verdict: Verdict
 ) -> Iterator[str]:
-    """Yield the destination MAC addresses with which to test a pair of endpoints.
+    """Yield the destination MAC addresses for the test packets between two endpoints.
 
-    Normally, only the next hop is tested. If the endpoints must be isolated, the test uses the addresses that
-    an attacker would try: the destination's and the gateway's.
+    A normal test uses the MAC address of the next hop. An isolation test acts like an attacker, and tries
+    both the target's MAC address and the gateway's MAC address.
     """
     topology = source.topology
     gateway = topology.gateway_mac(source.network)

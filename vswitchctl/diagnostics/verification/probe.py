@@ -25,7 +25,7 @@ from vswitchctl.time_scale import scaled
 SILENCE_TIMEOUT = 1.0
 """The probe waits this many seconds to confirm that a forbidden packet does not arrive.
 
-Within one host, a packet takes less than a millisecond, so slow hosts need no longer wait.
+This time is enough even on a slow host, because a local packet arrives in less than a millisecond.
 """
 ARRIVAL_TIMEOUT = scaled(6.0)
 """The probe waits at most this many seconds for the expected packets.
@@ -69,11 +69,10 @@ def observe(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = ARRIVAL_TIMEOUT,
 ) -> Observations:
-    """Send Ethernet frames between all endpoints of an applied topology, and report which arrive.
+    """Send Ethernet frames between all endpoints of a topology, and report which frames arrive.
 
-    - `complete` checks whether all expected frames have arrived.
-    - `quiet` and `timeout` are the minimum and the maximum duration in seconds.
-    - `absent` names the network namespaces to skip.
+    The probe runs for at least `quiet` seconds. It then stops when the callback `complete` returns true, or
+    after `timeout` seconds. The network namespaces in `absent` are skipped.
 
     Raises UserError if an endpoint's namespace or device is missing, or if the caller is not root.
     """

@@ -56,7 +56,7 @@ MAX_OPEN_FILES = 65536
 """The probe raises its limit of open files to this number, because each connection needs a socket."""
 
 _HEADER = struct.Struct("!4s8sI")
-"""A probe payload begins with a magic value, the nonce of the run and the index of the request."""
+"""The header of a probe payload: a magic value, a random ID of the test run, and a probe number."""
 _MAGIC = b"vswt"
 
 PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
@@ -73,10 +73,10 @@ class ProbeRequest(NamedTuple):
 
 @dataclass
 class ProbeReplies:
-    """The results of a probe run.
+    """The results of sending probe packets.
 
-    `answered` lists the endpoints that replied to each request. `unasked` has an error message for each
-    request that could not be sent.
+    `answered` maps each probe to the endpoints that replied. If a probe could not be sent, `unasked` holds
+    the error message.
     """
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
@@ -86,9 +86,9 @@ class ProbeReplies:
 def build_probe_requests(
     topology: Topology, questions: Iterable[tuple[str, str, Traffic]]
 ) -> dict[ProbeRequest, list[str]]:
-    """Map each distinct probe request to the endpoints that it tests.
+    """Build the probes to send, and map each probe to its target endpoints.
 
-    A request tests several endpoints if tenants use the same IP addresses.
+    One probe can have several targets, because tenants may use the same IP address.
     """
     endpoints = topology.endpoints()
     targets_by_packet: dict[ProbeRequest, list[str]] = {}
@@ -110,12 +110,11 @@ def probe_traffic(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = ARRIVAL_TIMEOUT,
 ) -> ProbeReplies:
-    """Send all probe requests concurrently, and return the replies.
+    """Send all probes concurrently, and return the replies.
 
-    - `wanted` lists the replies to wait for.
-    - `quiet` and `timeout` are the minimum and the maximum duration in seconds.
-    - `absent` names the namespaces on remote hosts. A remote target counts as reached if an echo reply
-      arrives from its address.
+    The function waits for the replies in `wanted`, for at least `quiet` and at most `timeout` seconds.
+    `absent` lists the network namespaces on remote hosts. A remote target counts as reached if it replies to
+    a ping.
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
@@ -273,9 +272,9 @@ class _Exchange:
             sock.sendto(echo_request(traffic.version, self._ident, number & 0xFFFF, data), (ask.address, 0))
 
     def _connect(self, number: int, ask: ProbeRequest) -> None:
-        """Start the TCP connection of a request, unless it has already been started.
+        """Start the TCP handshake of a probe, unless it has already been started.
 
-        One successful start is enough, because the kernel retransmits lost packets.
+        The probe needs no retries of its own, because the kernel retransmits lost packets.
         """
         sock = self._unconnected_sockets.get(number)
         if sock is None:
@@ -425,7 +424,7 @@ class _SocketFactory:
 
 
 def _rotate_randomly(ports: range) -> Iterator[int]:
-    """Yield all ports of a range, starting at a random port and wrapping around."""
+    """Yield all TCP or UDP ports of a range, starting at a random port and wrapping around."""
     first = secrets.randbelow(len(ports))
     yield from ports[first:]
     yield from ports[:first]

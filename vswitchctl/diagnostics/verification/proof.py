@@ -74,16 +74,14 @@ PACKETS_PER_PROGRESS_REPORT = 200
 MAX_UNPROVEN_REASONS = 20
 
 MAX_OUTSIDE_PATHS = 500
-"""A verification traces at most this many NAT paths, inbound and outbound together."""
+"""The maximum number of inbound and outbound NAT tests in one run of the `verify` command."""
 
 
 class _TraceOutcome(NamedTuple):
     """The result of tracing a test packet.
 
-    - `delivered` is true if the flows deliver both the packet and its reply.
-    - `said` explains what the flows did with the packet.
-    - `loss` is set if a fault, such as a failed link, loses the packet. Faults do not affect `delivered` or
-      `said`.
+    `delivered` is true if the OpenFlow tables let the packet and its reply pass. `said` is the explanation.
+    Faults such as a failed link are recorded separately, in `loss`.
     """
 
     delivered: bool
@@ -109,11 +107,11 @@ class VerifyService:
         protections: Callable[[], tuple[ProtectionView, ...]] = tuple,
         health: ReadHealth = lambda _: (),
     ) -> None:
-        """Create the verification service.
+        """Create the service behind the `verify` command.
 
-        - `peers` is the client for the daemons of remote hosts.
-        - `whole` returns all topologies, whether or not they use this host.
-        - `protections` returns the status of this host's safeguards outside OpenFlow, such as packet filters.
+        - `peers` sends requests to the daemons of remote hosts.
+        - The callback `whole` returns all topologies of the cluster.
+        - The callback `protections` reports on this host's safeguards, such as packet filters.
         """
         self._flows = flows
         self._loop = loop
@@ -148,7 +146,7 @@ class VerifyService:
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, matrix, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
-        # A mirror copies packets to its output port regardless of the flows.
+        # Port mirrors count as gaps in tenant isolation, because they copy packets regardless of the flows.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         blocked = proof.blocked.views()
         view = VerifyView(
@@ -216,7 +214,7 @@ class _Proof:
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
 
     def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
-        """Return the NAT paths of the selected endpoints, up to the limit of `MAX_OUTSIDE_PATHS`."""
+        """Return the inbound and outbound NAT tests for the given endpoints, up to a fixed limit."""
         nat_paths = find_nat_paths(self._stored.topology)
         self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
@@ -274,7 +272,7 @@ class _Proof:
     def _noting_stopped_hosts(
         self, pair: tuple[str, str], following: TraceGenerator[bool]
     ) -> TraceGenerator[bool]:
-        """Run a trace, and record its endpoint pair as blocked if the path leads to a host that is down."""
+        """Run a trace between two endpoints, and report them as blocked if a host on the path is down."""
         try:
             return (yield from following)
         except HostUnavailable as error:
@@ -325,7 +323,7 @@ class _Proof:
     def _counted(
         self, source: str, following: TraceGenerator[bool], questions: int = 1
     ) -> TraceGenerator[bool]:
-        """Run a trace, and count it as incomplete if it hits the command limit or an unavailable host.
+        """Run a trace, and count it as incomplete if it is too long or meets an unavailable host.
 
         An incomplete trace leaves tenant isolation unproven, because the packet might reach any tenant.
         """
@@ -399,7 +397,7 @@ class _Proof:
         version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
         gateway = self._matrix.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
-        if forth.walk.translations:  # The receiver replies to the address that NAT gave to the sender.
+        if forth.walk.translations:  # After NAT, the reply goes to the sender's translated address.
             packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
             mac = reply_destination_mac(to, packet.fields["nw_src"], source, packet)
         reply = yield from self._trace_direction(to, source, packet.turned(to, mac), forth.walk)
@@ -454,7 +452,7 @@ class _Proof:
             self.isolation.note(source.end, to, packet, walk)
         if walk.is_cut_off:
             raise TraceCutOff
-        # An unavailable standby gateway is ignored if the packet has reached its destination through NAT.
+        # If the packet was delivered through NAT, an unreachable standby gateway host is not an error.
         if host_errors and not (walk.translations and walk.reached.keys() == {to}):
             raise host_errors[0]
         return walk
@@ -495,7 +493,7 @@ class _Proof:
         )
 
     def _find_foreign_step(self, outcome: _TraceOutcome) -> int | None:
-        """Return the first step on the path whose flow vswitchctl did not install, or None."""
+        """Return the first trace step that matched a flow not installed by vswitchctl, or None."""
         walk = outcome.walk
         ends = [*walk.reached.values(), *walk.ends] if outcome.delivered else walk.ends
         for end in ends:
@@ -510,7 +508,10 @@ def _pair_of(way: NatPath) -> tuple[str, str]:
 
 
 def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:
-    """Raise UserError if the destination's virtual IP has moved to a different interface."""
+    """Raise UserError if a test packet for a virtual IP went to another holder of that address.
+
+    The intended endpoint cannot be tested, because it does not currently have the virtual IP.
+    """
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
     if moved := walk.reached.keys() & set(holders):

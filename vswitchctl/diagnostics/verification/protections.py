@@ -18,9 +18,9 @@ from vswitchctl.model.views.verify import AssumptionView, ProtectionsView, Prote
 
 
 class SiteProtections(NamedTuple):
-    """The status of the safeguards, such as packet filters, that the hosts have reported.
+    """The status of the hosts' safeguards, such as packet filters.
 
-    `unread` has a note for each host that could not be checked and is only assumed to be protected.
+    If a host could not be checked, the field `unread` has a warning about that host.
     """
 
     views: tuple[ProtectionView, ...]
@@ -56,7 +56,7 @@ def site_protections(
     for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # For example, the host runs an older release without this API.
+        except VswitchctlError as error:  # The request can fail if the host runs an older release.
             reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(

@@ -14,7 +14,10 @@ UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
 
 
 class SampledPacket(NamedTuple):
-    """A test packet between two endpoints. `traffic` indexes the list of tested traffic kinds."""
+    """A test packet between two endpoints.
+
+    `traffic` gives the kind of packet, such as ICMP, as an index into `ExpectedMatrix.traffic`.
+    """
 
     source: str
     to: str
@@ -23,10 +26,10 @@ class SampledPacket(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The test packets that `verify` will trace.
+    """The test packets that the `verify` command will trace.
 
-    The field `of` is the total number of packets before sampling. The field `words` describes the sampling
-    method, and is empty if all packets are traced.
+    - `of` is the number of packets that a complete test would need.
+    - `words` tells the user how the sample was chosen. It is empty for a complete test.
     """
 
     questions: tuple[SampledPacket, ...]
@@ -37,11 +40,10 @@ class Sample:
 def choose_sample(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> Sample:
-    """Choose at most `limit` packets to trace between the sources and the targets.
+    """Choose at most `limit` test packets to trace. The choice is deterministic.
 
-    If there are too many packets, the endpoints are grouped by policy and bridge, and one endpoint pair
-    represents each pair of groups. If there are still too many packets, every n-th packet is chosen. The
-    choice is deterministic.
+    If a complete test exceeds the limit, only representatives of similar endpoints are tested. If that test
+    is still too large, every n-th packet is chosen.
     """
     total = _count_packets(implied, sources, targets)
     if total <= limit:
@@ -117,9 +119,10 @@ def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> 
 def _representatives(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield one endpoint pair for each combination of a source group and a target group.
+    """Yield representative (source, target) pairs, so that not every pair has to be traced.
 
-    The endpoints are grouped by policy and switch. The two endpoints of a pair belong to different nodes.
+    Endpoints with the same routing, ACLs and switch form a group. One pair is chosen from each source group
+    to each target group.
     """
     targets_by_bridge = group_by_policy_and_bridge(implied, targets)
     for group in group_by_policy_and_bridge(implied, sources):

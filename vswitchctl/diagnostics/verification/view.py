@@ -1,4 +1,4 @@
-"""Build the API views of a reachability matrix."""
+"""Build the API responses that show which endpoints can reach each other."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsVie
 
 
 class UnmetExpectation(NamedTuple):
-    """A pair of endpoints whose reachability contradicts the `expect` key of the topology.
+    """A pair of endpoints whose reachability contradicts the topology file's `expect` section.
 
-    `expected` is true if `expect` says that the endpoints can communicate. `traffic` is the index of the kind
-    of traffic that shows the contradiction.
+    `expected` is true if the file expects connectivity, and false if it expects isolation. `traffic`
+    identifies an example of the affected traffic.
     """
 
     source: str
@@ -57,10 +57,10 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
 def _find_blocked_and_allowed(
     implied: ExpectedMatrix, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
-    """Find an example of blocked traffic and an example of allowed traffic between two endpoints.
+    """Find one blocked and one allowed kind of traffic between two endpoints.
 
-    Each example is an index into `verdicts`, or None if there is no example. Traffic counts as blocked only
-    if nothing passes in an IP version that both endpoints have.
+    Return (blocked, allowed). Each value is an index into `verdicts`, or None. Partial filtering does not
+    count as blocked: for example, all IPv4 traffic must fail.
     """
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
@@ -68,7 +68,7 @@ def _find_blocked_and_allowed(
         if verdict.why is not Why.ADDRESS:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
-        versions.pop(0, None)  # Plain Ethernet frames count only if the endpoints share no IP version.
+        versions.pop(0, None)  # Ignore non-IP frames if both endpoints have IPv4 or both have IPv6.
     for numbers in versions.values():
         if not any(verdicts[number].reaches for number in numbers):
             return numbers[0], reached
@@ -86,9 +86,10 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 def matrix_views(
     stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Convert a reachability matrix for the API into endpoint groups, cells and kinds of traffic.
+    """Build the reachability table for an API response.
 
-    A cell has the results for one pair of groups. Cells are omitted for tenants with no router between them.
+    The rows and columns are groups of endpoints. Each cell says which kinds of traffic pass. There are no
+    cells between tenants that no router connects.
     """
     shown = {*sources, *targets}
     members = [

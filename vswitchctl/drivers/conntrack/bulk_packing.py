@@ -21,14 +21,14 @@ ECHO_REQUEST_TYPES = {"icmp": 8, "icmpv6": 128}
 ECHO_REPLY_TYPES = {"icmp": 0, "icmpv6": 129}
 """The ICMP types of echo requests and echo replies (RFC 792, and RFC 4443 section 4).
 
-Pings are the only ICMP connections that are transferred.
+Pings are the only ICMP connections that can be copied to another host.
 """
 
 UNSUPPORTED_PROTOCOL = "because connections with the protocol {} cannot be transferred to another host"
 
 
 class Shape(NamedTuple):
-    """The properties of a conntrack entry that determine the binary format of its message.
+    """A key for grouping the conntrack entries that are encoded in the same binary format.
 
     `nat` specifies whether NAT rewrites the source, the destination or both.
     """
@@ -42,10 +42,10 @@ class Shape(NamedTuple):
 def group_by_shape(
     connections: Iterable[Connection], untold: Callable[[Connection], str] = lambda _: ""
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
-    """Group connections by message format, so that each group can be encoded in bulk.
+    """Group connections by binary format, so that each group can be encoded in bulk.
 
-    The second result counts the unsupported connections by reason. The callback `untold` can reject a
-    connection by returning a reason, or accept it by returning ''.
+    Return the groups, and the number of skipped connections for each reason. `untold` is an optional filter
+    that returns a reason to skip a connection, or '' to keep it.
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:
@@ -60,9 +60,11 @@ def group_by_shape(
 def tuple_columns(name: str, members: Sequence[Ends]) -> Columns:
     """Split conntrack tuples into one list for each field, for bulk encoding.
 
-    - `{name}_source` and `{name}_destination` have the IP addresses.
-    - `{name}_low` has the source ports, or the ICMP identifiers.
-    - `{name}_high` has the destination ports, or the ICMP types and codes.
+    The keys of the result begin with `name`, and have these suffixes:
+
+    - `_source` and `_destination` for the IP addresses
+    - `_low` for the source ports, or the ICMP identifiers
+    - `_high` for the destination ports, or the ICMP types and codes
     """
     if members[0].icmp is None:
         low = [connection.source_port for connection in members]
@@ -84,9 +86,9 @@ def slot(octets: int, name: str) -> tuple[Part, ...]:
 
 
 def _unsupported_reason(connection: Connection) -> str:
-    """Return why no conntrack entry can be created for a connection, or '' if the connection is valid.
+    """Return why a connection cannot be added to conntrack, or '' if it can be added.
 
-    The function also validates the tuples, because the connection may come from another host's daemon.
+    The connection may come from another host, so its tuples are checked for consistency.
     """
     protocol, original, reply = connection.protocol, connection.original, connection.reply
     is_ipv6 = ":" in original.source

@@ -9,10 +9,10 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.pipeline.conntrack_text import parse_connections
 
 MAX_SEPARATE_DUMPS = 8
-"""Up to this many conntrack zones are dumped separately.
+"""The maximum number of conntrack zones that are dumped one by one.
 
-For more zones, the whole table is dumped once, because the userspace datapath scans its whole table for every
-dump.
+With more zones, a single dump of the whole table is used. The reason is that the userspace datapath scans the
+whole table for every dump.
 """
 
 

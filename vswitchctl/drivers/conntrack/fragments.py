@@ -9,9 +9,10 @@ import re
 from collections.abc import Callable
 
 DEFAULT_MIN_FRAGMENT_BYTES, LOWEST_MIN_FRAGMENT_BYTES = 1200, 400
-"""The default and the lowest setting for the minimum fragment size, in bytes with the IP header.
+"""The minimum IPv4 fragment size in Open vSwitch is 1200 bytes, and can be lowered to 400.
 
-Conntrack treats a smaller fragment as invalid, unless it is the last fragment of its packet.
+The size includes the IP header. Conntrack treats a smaller fragment as invalid, unless it is the last
+fragment of its packet.
 """
 
 _DATAPATH = "netdev@ovs-netdev"

@@ -38,7 +38,7 @@ def _is_loadable(module: str, root: Path) -> bool:
         command = [(sysctls / "modprobe").read_text().strip(), "--use-blacklist", "--show-depends", module]
         plan = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_TIMEOUT, check=True)
     except (OSError, subprocess.SubprocessError):
-        return False  # `vswitchctl doctor` reports the module as missing.
+        return False  # If the modprobe check fails, `vswitchctl doctor` reports the module as missing.
     # modprobe prints nothing for a blacklisted module.
     # modprobe prints an 'install' line if it would run a command, such as /bin/false, instead of loading.
     steps = plan.stdout.splitlines()

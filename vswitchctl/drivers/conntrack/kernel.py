@@ -125,7 +125,7 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
     if shape.protocol == "tcp":
         flags = bytes(
             [LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS]
-        )  # struct nf_ct_tcp_flags has a value and a mask.
+        )  # The flags appear twice, as the value and the mask of struct nf_ct_tcp_flags.
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),
@@ -163,9 +163,9 @@ def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
 
 
 def _encode_tuple(shape: Shape, *, reply: bool) -> list[Part]:
-    """Encode the original tuple or the reply tuple of a conntrack entry, as it is before NAT.
+    """Encode the addresses and ports of one direction of a conntrack entry, ignoring NAT.
 
-    The reply tuple is the original tuple with source and destination swapped.
+    For the reply direction, source and destination are swapped.
     """
     address_bytes, family = (4, "CTA_IP_V4") if shape.version == 4 else (16, "CTA_IP_V6")
     source, destination = slot(address_bytes, "there_source"), slot(address_bytes, "there_destination")

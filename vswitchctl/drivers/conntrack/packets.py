@@ -1,13 +1,14 @@
-"""Build the packet-outs that create entries in the userspace conntrack of Open vSwitch.
+"""Create entries in the userspace conntrack of Open vSwitch with OpenFlow packet-out messages.
 
-Open vSwitch has no command that creates an entry. However, a packet-out can commit a packet to conntrack
-without sending the packet to any port. Open vSwitch reports no errors for such a commit, so the caller must
-read the zone afterwards.
+Open vSwitch has no command that creates an entry. Instead, a packet-out commits a dummy packet to conntrack.
+Open vSwitch does not report a failed commit, so the caller must read the conntrack zone afterwards.
 
-The real TCP sequence numbers are unknown. A TCP entry is therefore marked and created in the reverse
-direction, and the flows in `openflow_apps/conntrack/` later recreate the entry from a real packet. Entries
-with NAT do not need this step: a NAT zone denies no packets, and conntrack also translates packets with
-unexpected sequence numbers (process_one in lib/conntrack.c).
+A dummy packet lacks the real TCP sequence numbers. A TCP entry is therefore only a marked placeholder, with
+its direction reversed. When a real packet arrives, the flows in `openflow_apps/conntrack/` replace the
+placeholder.
+
+NAT entries need no placeholder. A NAT zone denies no packets, and translation works with any sequence number
+(process_one in lib/conntrack.c).
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ class Packets(NamedTuple):
 
 
 def build_packets(connections: Iterable[Connection], zone: int) -> tuple[list[Packets], Counter[str]]:
-    """Build a packet-out for each connection that the userspace conntrack supports.
+    """Build the OpenFlow packet-out messages that add the given connections to conntrack.
 
-    Return the packet-outs, and the number of unsupported connections for each reason.
+    Return the messages, and the number of unsupported connections for each reason.
     """
     shapes, untransferable = group_by_shape(connections, _unsupported_nat_reason)
     return [_build_batch(shape, members, zone) for shape, members in shapes.items()], untransferable
@@ -84,13 +85,10 @@ def _needs_renewal(shape: Shape) -> bool:
 
 @lru_cache(maxsize=64)
 def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
-    """Build the template of a packet-out that creates an established conntrack entry.
+    """Build the template of an OpenFlow packet-out that creates an established conntrack entry.
 
-    The actions pass a frame through conntrack in the original direction and then in the reply direction. A
-    TCP frame passes three times. For TCP without NAT, the reply direction comes first.
-
-    Return (length of the actions, template). The result is cached, because it is needed again while the
-    migrating VM is paused.
+    The actions imitate a handshake by passing a dummy frame through conntrack in both directions. Return
+    (length of the actions, template). The result is cached to shorten the downtime of a migrating VM.
     """
     mark_actions = [
         set_field(f.CT_MARK, Var("mark")),
@@ -128,18 +126,18 @@ def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
 
 
 _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
-"""The fields of the TCP header between the ports and the checksum (RFC 9293 section 3.1).
+"""The constant middle of a dummy packet's TCP header (RFC 9293 section 3.1).
 
-The fields hold arbitrary sequence numbers, the header length, the ACK flag and the largest window.
+It holds arbitrary sequence numbers, the header length, the ACK flag and the largest window size.
 """
 
 _FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
 
 
 def _frame(shape: Shape) -> list[Part]:
-    """Return the template of the Ethernet frame that creates a conntrack entry.
+    """Return the template of the dummy Ethernet frame that is committed to conntrack.
 
-    The IP addresses, ports and checksums are placeholders. Both MAC addresses are zero.
+    The IP addresses, ports and checksums are filled in later. Both MAC addresses are zero.
     """
     low, high, checksum = (slot(2, name) for name in ("first_low", "first_high", "checksum"))
     rest = _FIXED_HEADER_FIELDS[shape.protocol]

@@ -1,8 +1,8 @@
-"""Select the conntrack entries that a live migration transfers to the destination host.
+"""Select the conntrack entries that a live migration copies to the destination host.
 
-A zone is read as lines of text without counters and timeouts, so two dumps differ only in the entries that
-have changed. This makes the second transfer, during the VM's downtime, very cheap. The hosts exchange the
-lines as text. Only the destination host parses the lines, and it parses each line once.
+The entries are first copied while the VM still runs. During the VM's downtime, only the changes are copied.
+The conntrack dumps omit counters and timeouts, so comparing their lines reveals the changes cheaply. Only the
+destination host parses the lines.
 """
 
 from __future__ import annotations
@@ -56,12 +56,11 @@ class Leaving(BaseModel):
 class TransferredConnections(NamedTuple):
     """A batch of conntrack entries that is copied from one host to another.
 
-    - `connections` has the open connections, in their original direction and without a zone.
-    - `ended` has the connections that have closed since an earlier batch.
-    - `left` counts the skipped connections by reason. In an incremental batch, each count is the difference
-      from the previous batch.
+    - `connections` lists the open connections.
+    - `ended` lists the connections that have closed since the previous batch.
+    - `left` counts the skipped connections by reason, relative to any previous batch.
 
-    Remaining timeouts, TCP windows, and the expectations of FTP and TFTP are never copied.
+    Timeouts, TCP windows, and the conntrack expectations of FTP and TFTP are never copied.
     """
 
     connections: tuple[Connection, ...] = ()
@@ -72,8 +71,8 @@ class TransferredConnections(NamedTuple):
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:
     """Parse a conntrack dump, and return the open connections to copy to another host.
 
-    `gone` has the lines that have disappeared since the previous dump. A connection is not copied again if
-    only its state has changed. Raises ValueError if a line is invalid.
+    For an incremental update, pass the added lines in `lines` and the removed lines in `gone`. A connection
+    is not copied again just because its TCP state has changed. Raises ValueError if a line is invalid.
     """
     (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
     previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
@@ -91,7 +90,7 @@ def fading(known: Iterable[Connection], change: TransferredConnections) -> tuple
 
 
 def apply_change(known: Iterable[Connection], change: TransferredConnections) -> tuple[Connection, ...]:
-    """Return the `known` connections with the newly opened added and the closed removed."""
+    """Return an updated list of connections: add the new connections, and remove the closed ones."""
     ended = {_key(connection) for connection in change.ended}
     latest = {_key(connection): connection for connection in (*known, *change.connections)}
     return tuple(connection for key, connection in latest.items() if key not in ended)
@@ -108,7 +107,8 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
-            # Swap reversed tuples back here, because calling `Connection.opened` would cost an extra copy.
+            # An earlier migration may have stored the entry in reverse, so restore its real direction.
+            # Swapping the tuples here avoids the extra copy that `Connection.opened` would make.
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
@@ -119,7 +119,7 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
 
 
 def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str]) -> tuple[Connection, ...]:
-    """Return the wanted connections that a conntrack dump lacks or lists with different values.
+    """Return the connections from `wanted` that have no exact match in a conntrack dump.
 
     Raises ValueError if a line of the dump is invalid.
     """
@@ -128,9 +128,10 @@ def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str])
 
 
 def count_unrenewed(lines: Iterable[str]) -> int:
-    """Count the conntrack entries that still depend on the temporary flows of a VM migration.
+    """Count the conntrack entries that still need special handling after a VM migration.
 
-    `openflow_apps/conntrack/transferred_connections.py` defines these flows.
+    Temporary OpenFlow flows keep these connections working (see
+    `openflow_apps/conntrack/transferred_connections.py`).
     """
     return sum(bool(parse_connection(line).mark & (CARRIED | RENEWED)) for line in lines)
 
@@ -141,9 +142,9 @@ def _key(connection: Connection) -> tuple[object, ...]:
 
 @lru_cache(maxsize=1024)
 def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
-    """Return why a connection is not transferred, or None if the connection should be transferred.
+    """Return the reason not to copy a connection to another host, or None to copy it.
 
-    The reason is an empty string for a closed connection.
+    Return '' for a closed connection, which is skipped silently.
     """
     states = frozenset(state.split("/"))
     if protocol == "tcp":

@@ -93,10 +93,9 @@ class ClientSockets:
                 return mac, frame
 
     def send(self, mac: bytes, ethertype: int, packet: bytes) -> None:
-        """Send an IP packet directly to a MAC address.
+        """Send an IP packet directly to a DHCP client's MAC address, without a neighbour lookup.
 
-        A neighbour lookup could return the wrong MAC address, because the packet's destination IP address may
-        belong to another client.
+        A lookup could find the wrong client, because another client may have the destination IP address.
         """
         self._replies.sendto(packet, (DEVICE, ethertype, 0, 0, mac))
 

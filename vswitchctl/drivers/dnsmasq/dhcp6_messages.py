@@ -1,11 +1,13 @@
-"""Rewrite DHCPv6 messages, so that a client's lease depends only on its MAC address.
+"""Rewrite DHCPv6 messages (RFC 8415), so that a lease depends only on the client's MAC address.
 
-dnsmasq binds a lease to a DUID and an IAID. It accepts any address of the subnet in a Rebind or a Confirm
-(dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and DHCP6CONFIRM). To avoid both behaviours, this
-module passes each address request to dnsmasq as a Solicit, which creates no lease. The client then gets its
-reserved addresses, with the lifetimes and options that dnsmasq advertised.
+dnsmasq alone cannot do this, because it identifies a lease by DUID and IAID. It also accepts any address of
+the subnet in a Rebind or Confirm message (dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and
+DHCP6CONFIRM).
 
-The functions do no I/O, and raise struct.error if a message is malformed. Section numbers refer to RFC 8415.
+This module therefore turns each address request into a Solicit, for which dnsmasq creates no lease. The reply
+to the client combines its reserved addresses with the lifetimes and options from dnsmasq.
+
+The functions do no I/O, and raise struct.error if a message is malformed.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ class Association(NamedTuple):
 
 
 class Request(NamedTuple):
-    """A message from a client."""
+    """A parsed DHCPv6 message from a client."""
 
     kind: int
     transaction: bytes
@@ -84,8 +86,8 @@ def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes)
 
     `link` is an address in the client's subnet. `token` is a request ID that dnsmasq copies to its reply.
 
-    The relay message includes the client's MAC address. Without it, dnsmasq would use neighbour discovery and
-    block all clients while it waits (src/dhcp6.c, get_client_mac).
+    The message includes the client's MAC address. Otherwise, dnsmasq would look the MAC address up with
+    neighbour discovery, and all clients would have to wait (src/dhcp6.c, get_client_mac).
     """
     options = _without(request.options, (CLIENT_ID, SERVER_ID, RAPID_COMMIT, IA_NA, IA_TA))
     if client_id := dict(request.options).get(CLIENT_ID):
@@ -111,9 +113,9 @@ def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
 def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes | None:
     """Return the reply to the client, or None if dnsmasq has not yet loaded the client's reservation."""
     requested = dict(request.options)
-    # The reply repeats the server ID from the request, which may be the ID of the client's previous server.
-    # Repeating the server ID lets a client from another network get its new address without a Rebind.
-    # Using any server ID is safe, because only this server receives the client's messages.
+    # Reply with the server ID that the client requested, even if the ID belongs to another server.
+    # Echoing the server ID lets a client that has changed networks get a new address without a Rebind.
+    # Replying under another server's ID is safe, because only this server receives the client's messages.
     identifiers = dict(offer) | requested
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
@@ -140,9 +142,9 @@ def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes |
 
 
 def _served_association(request: Request) -> Association | None:
-    """Choose the client's identity association (IA) that receives the reserved addresses.
+    """Choose the identity association (IA) in a DHCPv6 request to which addresses are assigned.
 
-    An IA_NA that already lists addresses is preferred.
+    A client may send several IAs. An IA_NA that already lists addresses is preferred.
     """
     return min(request.associations, key=lambda ia: (ia.code != IA_NA, not ia.addresses), default=None)
 
@@ -179,10 +181,10 @@ def _answer_associations(
 
 
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
-    """Yield the addresses to lease to a client, chosen from its reservations in each subnet.
+    """Choose which of a client's reserved IPv6 addresses to lease.
 
-    The client gets the reserved addresses that it requested. If it requested none in a subnet, it gets its
-    last reserved address in that subnet.
+    In each subnet, the addresses that the client requested are preferred. The default is the last reserved
+    address.
     """
     for addresses in reserved:
         yield from [address for address in addresses if address in named] or addresses[-1:]

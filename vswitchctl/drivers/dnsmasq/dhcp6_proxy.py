@@ -1,6 +1,6 @@
-"""Passes DHCPv6 messages between the clients of a network and its dnsmasq.
+"""Relay DHCPv6 messages between the clients of a network and dnsmasq.
 
-`dhcp6_messages.py` explains why the messages are translated. Neither the proxy nor dnsmasq stores a DHCPv6
+The proxy rewrites the messages (see `dhcp6_messages.py`). Neither the proxy nor dnsmasq stores a DHCPv6
 lease, so a client does not notice a restart or a migration.
 """
 
@@ -143,13 +143,13 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 
 
 def _open_relay_socket(namespace: str) -> socket.socket:
-    """Open the socket that relays DHCPv6 messages to dnsmasq inside the namespace of dnsmasq.
+    """Open the socket that relays DHCPv6 messages to dnsmasq.
 
-    Multicasts from this socket never leave the namespace.
+    The socket is in the network namespace of dnsmasq, and its multicasts stay there.
 
-    dnsmasq sends relay replies to UDP port 547, so the socket must share that port with dnsmasq. The option
-    `bind-dynamic` allows the sharing (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). The socket is bound to the
-    link-local address, so Linux delivers the replies to it rather than to dnsmasq.
+    dnsmasq listens on UDP port 547 and also replies to that port, so both programs must bind it. The dnsmasq
+    option `bind-dynamic` allows this (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). Linux delivers the replies to
+    this socket, because it is bound to the specific link-local address.
     """
     enter(namespace)
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:

@@ -50,7 +50,7 @@ See RFC 6891.
 
 
 def is_request(message: bytes) -> bool:
-    """Check whether a message has a complete header and is not a response. Only a request gets a reply."""
+    """Check whether a DNS message is a request with a complete header."""
     return len(message) >= _HEADER.size and not _HEADER.unpack_from(message)[1] & _RESPONSE
 
 
@@ -74,7 +74,7 @@ def is_failure(reply: bytes) -> bool:
 
 
 def refusal_code(request: bytes) -> int | None:
-    """Return the response code that refuses a request, or None if the request is an ordinary query."""
+    """Return the DNS error code for an unacceptable request, or None for an ordinary query."""
     _, flags, questions, answers, authorities, additionals = _HEADER.unpack_from(request)
     if flags & _OPCODE:
         return NOTIMP
@@ -86,13 +86,13 @@ def refusal_code(request: bytes) -> int | None:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
     if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
-        # Signed queries are refused here, because TSIG and SIG(0) signatures are additional records.
+        # EDNS is the only extra record allowed, so queries signed with TSIG or SIG(0) are refused.
         return REFUSED
     return None
 
 
 def error_reply(request: bytes, code: int) -> bytes:
-    """Return a reply with a response code. The reply repeats the question, so that dnsmasq can match it."""
+    """Build a DNS error reply. It repeats the question, so that dnsmasq can identify the query."""
     identifier, flags, questions, *_ = _HEADER.unpack_from(request)
     question = _first_question(request) if questions else b""
     flags = _RESPONSE | flags & (_OPCODE | _RECURSION_DESIRED) | _RECURSION_AVAILABLE | code

@@ -60,8 +60,9 @@ class Relay(asyncio.DatagramProtocol):
 
     @classmethod
     async def open(cls, directory: Path, limit: QueryLimit) -> Self:
-        """Start a relay in the namespace that has the same name as `directory`.
+        """Start the DNS relay for one dnsmasq instance.
 
+        `directory` is the instance's configuration directory, which is named after its network namespace.
         Raises UserError or OSError if the sockets cannot be opened.
         """
         with ThreadPoolExecutor(1) as thread:
@@ -97,7 +98,7 @@ class Relay(asyncio.DatagramProtocol):
             query.add_done_callback(self._queries.discard)
 
     def _refusal(self, request: bytes) -> bytes | None:
-        """Return the reply that refuses a request, or None if the request may be passed on."""
+        """Return an error reply if a DNS request is not allowed or exceeds the rate limit, else None."""
         code = refusal_code(request)
         if code is None and self._limit.allows_query():
             return None

@@ -40,7 +40,10 @@ Ask = Callable[[bytes, str], Awaitable[bytes | None]]
 
 @dataclass(slots=True)
 class _Resolver:
-    """A DNS resolver, with the `time.monotonic` times until which it counts as slow or down."""
+    """An upstream DNS resolver, which can be temporarily marked as slow or unresponsive.
+
+    The expiry times use the `time.monotonic` clock.
+    """
 
     address: str
     slow_until: float = 0.0
@@ -87,7 +90,7 @@ class Resolvers:
         self._resolvers: dict[str, _Resolver] = {}
 
     async def resolve(self, query: bytes, addresses: Sequence[str]) -> bytes | None:
-        """Return the best reply of the resolvers at these addresses, or None if no resolver replies."""
+        """Resolve a DNS query with failover between the given resolvers. Return None if none replies."""
         self._resolvers = {
             address: self._resolvers.get(address) or _Resolver(address) for address in addresses
         }
@@ -101,7 +104,7 @@ class Resolvers:
             race.cancel()
 
     async def _run(self, race: _Race, query: bytes) -> None:
-        """Ask the resolvers in their order, and return as soon as no better reply can be expected."""
+        """Query the DNS resolvers in priority order, until a reply is accepted or all of them fail."""
         deadlines = []
         for resolver in tuple(self._resolvers.values()):
             attempt = await race.start(resolver.ask(self._send, query))
@@ -125,7 +128,7 @@ class _Race:
         self._attempts: list[asyncio.Future[bytes | None]] = []
 
     async def start(self, request: Awaitable[bytes | None]) -> asyncio.Future[bytes | None]:
-        """Start a query to one resolver as a task, and return the task after it has begun to run."""
+        """Start a DNS query to one resolver in the background, and return the running task."""
         self._attempts.append(asyncio.ensure_future(request))
         await asyncio.sleep(0)
         return self._attempts[-1]
@@ -133,9 +136,10 @@ class _Race:
     async def wait(
         self, attempt: asyncio.Future[bytes | None], seconds: float | None, unless: Callable[[bytes], bool]
     ) -> None:
-        """Wait up to `seconds` for the query to one resolver to finish.
+        """Wait until one DNS resolver has replied or failed, or until the timeout expires.
 
-        Stop waiting early if the callback `unless` returns true for a reply from any resolver.
+        An acceptable reply from a different resolver also ends the wait. The callback `unless` decides
+        whether a reply is acceptable.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -144,7 +148,7 @@ class _Race:
                     await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
 
     def has(self, condition: Callable[[bytes], bool]) -> bool:
-        """Check whether any reply meets the condition."""
+        """Check whether `condition` is true for any DNS reply that has arrived so far."""
         return any(map(condition, self._replies()))
 
     def best_reply(self) -> bytes | None:
@@ -175,6 +179,6 @@ def host_resolvers(file: Path = Path("/etc/resolv.conf")) -> list[str]:
     addresses = []
     for words in lines:
         if len(words) > 1 and words[0] == "nameserver":
-            with suppress(ValueError):  # The C library also ignores a line without a valid address.
+            with suppress(ValueError):  # Ignore an invalid nameserver address, as the C library does.
                 addresses.append(str(ip_address(words[1])))
     return addresses or ["127.0.0.1"]

@@ -46,8 +46,8 @@ class ServiceDriver:
     def __init__(self, directory: Path = DIRECTORY, keeper_ended: Callable[[], None] = lambda: None) -> None:
         """Create the driver, and find the existing dnsmasq instances.
 
-        A background thread calls `keeper_ended` if the process that supervises dnsmasq exits. To restart that
-        process, call the method `bring`.
+        A separate process supervises dnsmasq. If that process exits, a background thread runs the callback
+        `keeper_ended`. The next call of `bring()` restarts the process.
         """
         self._directory = directory
         self._keeper_ended = keeper_ended
@@ -74,10 +74,10 @@ class ServiceDriver:
             RestartLog(self._directory).file.unlink(missing_ok=True)
 
     def bring(self, services: Mapping[str, ServiceSpec], *, moved: bool) -> dict[Owner, str]:
-        """Start or update dnsmasq for each service, and return an error message for each failed network.
+        """Start or update dnsmasq for each network, and return an error message for each failure.
 
-        `moved` is true if network devices have changed since the last call, in which case a namespace may
-        have been replaced.
+        Set `moved` if network devices have changed since the last call. All instances are then checked again,
+        because their namespaces may have been replaced.
         """
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
@@ -90,16 +90,16 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
-            # Hold the lock, so that an old supervisor process is not stopped while it is starting dnsmasq.
+            # Keep the directory locked, so that the dnsmasq supervisor is not killed while starting dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
 
     def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
-        """Install a namespace's packet filter and blackhole rules, and update the namespace's dnsmasq.
+        """Secure a network namespace with a packet filter and blackhole rules, then update its dnsmasq.
 
-        The filter and the rules are installed once. Afterwards, the process that supervises dnsmasq repairs
-        them. If the installation fails, dnsmasq is still updated before the error is raised.
+        Each namespace is secured only once, because the dnsmasq supervisor process repairs any later damage.
+        dnsmasq is updated even if securing the namespace fails.
         """
         try:
             if namespace not in self._protected:
@@ -128,7 +128,7 @@ class ServiceDriver:
         if self._keeper is not None and self._keeper_runs:
             self._keeper.send_signal(signal.SIGHUP)
             return
-        # Replace a leftover dnsmasq supervisor process, because it may run another version of vswitchctl.
+        # Stop any dnsmasq supervisor that an earlier daemon started, because its version may differ.
         stop_keeper(self._directory)
         self._keeper = start_keeper(self._directory)
         threading.Thread(target=self._follow, args=[self._keeper], name="DHCP keeper", daemon=True).start()

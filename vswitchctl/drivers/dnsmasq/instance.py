@@ -58,11 +58,11 @@ RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
 LOADED: Final = "loaded"
-"""The name of the file that shows that dnsmasq has its current configuration and no stale lease.
+"""The name of a marker file that confirms that dnsmasq has loaded its current configuration.
 
-The file contains the PID of dnsmasq. It is deleted before a configuration change, and written after the start
-or reload of dnsmasq. It is missing if the daemon died during a change, or if an older release started
-dnsmasq.
+The file contains the PID of dnsmasq. It is deleted before each configuration change, and written again
+afterwards. If the file is missing, for example after a daemon crash, dnsmasq may have stale leases and is
+restarted.
 """
 
 _IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
@@ -170,10 +170,9 @@ class Instance:
     def _needs_restart(self, changed: Mapping[str, str]) -> bool:
         """Check whether the changed files require a restart of dnsmasq instead of a reload.
 
-        dnsmasq keeps its leases in memory, and SIGHUP ends none of them (dnsmasq 2.90, src/lease.c,
-        lease_update_from_configs). While a lease exists, dnsmasq keeps the client's name in DNS. It does not
-        give the leased address to another client (src/rfc2131.c, DHCPDISCOVER). So dnsmasq must restart if a
-        reservation is changed or deleted.
+        A changed or deleted DHCP reservation requires a restart, because a reload keeps the old lease
+        (dnsmasq 2.90, src/lease.c, lease_update_from_configs). The old lease would keep its name in DNS, and
+        block its address for new clients (src/rfc2131.c, DHCPDISCOVER).
         """
         if SETTINGS in changed:
             return True
@@ -219,7 +218,7 @@ class Instance:
         if _IPV6_FORWARDING.exists():
             # Turn on IPv6 forwarding, so that the namespace's neighbour advertisements have the Router flag.
             # Without the Router flag, clients delete their default route (RFC 4861 section 7.2.5).
-            # The rules in `no_forwarding.py` prevent the namespace from forwarding any packet.
+            # Turning on IPv6 forwarding is safe, because `no_forwarding.py` blocks all forwarded packets.
             _IPV6_FORWARDING.write_text("1")
         command = [
             program,
@@ -284,15 +283,12 @@ def list_instances(directory: Path) -> tuple[Instance, ...]:
 
 
 def process_name(owner: str) -> str:
-    """Return the name under which the restart log lists the dnsmasq of a network."""
+    """Return a label such as 'dnsmasq of site/networks/web' for the log of process restarts."""
     return f"dnsmasq of {owner}"
 
 
 def service_problems(directory: Path = DIRECTORY) -> dict[str, str]:
-    """Map each network to the reason why its dnsmasq on this host is not running.
-
-    The reason is an empty string if all dnsmasq instances of the network are running.
-    """
+    """Return the status of each network's dnsmasq on this host: an error message, or '' if it runs."""
     problems: dict[str, str] = {}
     for instance in list_instances(directory):
         owner = instance.owner
@@ -311,9 +307,10 @@ def stop_keeper(directory: Path) -> None:
 
 
 def stop_services(directory: Path = DIRECTORY) -> None:
-    """Stop all dnsmasq instances and their keeper process, for example when Open vSwitch is stopped.
+    """Stop all dnsmasq instances and the process that supervises them.
 
-    The daemon starts the processes again at its next start.
+    This happens, for example, when Open vSwitch is stopped. The vswitchctl daemon starts the processes again
+    at its next start.
     """
     stop_keeper(directory)
     for instance in list_instances(directory):

@@ -1,4 +1,4 @@
-"""Extract the path of a single packet copy from a trace, and group its steps by bridge."""
+"""Extract a single path from a packet trace that branches, for example because of flooding."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Visit = list[int]
 
 
 def visits_up_to(walk: Walk, last: int) -> list[Visit]:
-    """Return the trace steps that lead to step `last`, with one list for each pass through a bridge."""
+    """Return the packet's path up to the given trace step, split at each entry into a bridge."""
     visits: list[Visit] = []
     for number in _without_other_copies(walk, last):
         if not visits or walk.steps[number].table == CLASSIFY.id:
@@ -26,9 +26,10 @@ def visits_up_to(walk: Walk, last: int) -> list[Visit]:
 
 
 def _without_other_copies(walk: Walk, last: int) -> list[int]:
-    """Return the steps up to `last`, without the steps of other copies of the packet.
+    """Return only the trace steps that lead to the step with index `last`.
 
-    Open vSwitch lists the steps of all copies of a flooded packet in one sequence.
+    Open vSwitch lists all copies of a flooded packet in one sequence. This function keeps the steps of just
+    one copy.
     """
     branch: list[int] = []
     for number in walk.way_to(last):
@@ -56,10 +57,10 @@ def _next_ids(step: TraceStep) -> set[int]:
 
 
 def leads_to(step: TraceStep, *tables: Table) -> bool:
-    """Check whether the actions of a trace step send the packet to one of the given tables.
+    """Check whether a trace step sends the packet to one of the given OpenFlow tables.
 
-    A feature may insert extra tables into a pipeline stage. A jump to an extra table counts as a jump to the
-    first built-in table of that stage.
+    Features can add their own tables to a pipeline stage. This check treats an added table as the stage's
+    entry table.
     """
     targets = filter(None, map(find_table, _next_ids(step)))
     target_ids = {target.stage.entry_id if target.stage else target.id for target in targets}

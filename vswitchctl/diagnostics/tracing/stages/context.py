@@ -40,12 +40,12 @@ class Context:
         return self.decision.decided if is_dropped and self.decision.loss is None else None
 
     def names(self, step: int) -> Names:
-        """Return the mapping from numeric IDs to names for the bridge of a step."""
+        """Return the lookup tables that turn IDs in a trace step, such as network IDs, into names."""
         bridge, names = self.walk.steps[step].bridge, self.hosts.names
         return names.of_bridge(bridge) if bridge in names.bridges else Names()
 
     def cause(self, step: int) -> tuple[Owner, int] | None:
-        """Return the topology object (such as an ACL) and the rule number behind a trace step's flow."""
+        """Return the origin of the flow that a trace step matched, such as an ACL and a rule number."""
         return self.origins.owner(self.walk.steps[step])
 
     def network(self, step: int) -> str:
@@ -53,7 +53,7 @@ class Context:
         return self.names(step).networks.get(self.walk.register(NETWORK, step), "")
 
     def receiver(self, step: int) -> str:
-        """Return the name of what is connected to the packet's output port at a trace step, or ''."""
+        """Return the name of the device to which a trace step sends the packet, or '' if unknown."""
         port = self.walk.steps[step].bridge, self.walk.register(OUT_PORT, step)
         return self.hosts.names.behind.get(port, "")
 

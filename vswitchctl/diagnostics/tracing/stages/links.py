@@ -12,9 +12,9 @@ from vswitchctl.model.views.trace import Stage
 
 
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
-    """Describe how the packet travels to the next bridge after the trace step with index `number`."""
+    """Describe the link, tunnel or LAN over which a traced packet reaches the next bridge."""
     output, names = context.walk.outputs.get(number), context.hosts.names
-    # The patch port of a VLAN interface leads back into the same bridge.
+    # Report no link if the packet re-enters the same bridge, as it does for a VLAN interface.
     if output is None or output.bridge == far_bridge:
         return None
     for hooks in load_hooks(TraceHooks).values():

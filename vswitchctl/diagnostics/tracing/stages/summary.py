@@ -77,7 +77,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
             crossing = crossing_stage(context, previous[-1], walk.steps[visit[0]].bridge)
             if crossing is not None:
                 yield crossing
-            # A VM's tagged frame enters the bridge a second time, as a frame of its VLAN interface.
+            # If a VM sends a tagged frame, treat its VLAN interface (such as eth0.10) as the sender.
             is_vlan_interface = sender and [walk.steps[number].table for number in previous] == [CLASSIFY.id]
             tagged = f"{sender}.{context.packet.fields.get('dl_vlan')}"
             sender = tagged if is_vlan_interface and context.topology.interface(tagged) else ""
@@ -85,7 +85,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 
 
 def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
-    """Yield the stages that all copies of a packet pass before they take different paths."""
+    """Describe the path of a packet with several receivers, up to the point where it branches."""
     walk = context.walk
     branches = [
         {number for visit in visits_up_to(walk, walk.reached[end]) for number in visit} for end in ends
@@ -110,9 +110,9 @@ def _multiple_receivers_stage(context: Context, to: str, ends: Sequence[str]) ->
 
 
 def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[Stage | None]:
-    """Yield the stages that describe where the packet arrives after the last flow has handled it.
+    """Yield the final entries of the trace summary, which say where the packet arrives.
 
-    `end` names the receiver, and is empty if the packet returns to its source.
+    `end` is the name of the receiver, or '' if the packet returns to its sender.
     """
     source, verdict = context.source, context.decision.verdict
     bridge = context.walk.steps[last].bridge if last >= 0 else source.bridge
@@ -146,7 +146,7 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
 
 
 def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
-    """Yield the trace summary entries that show on which link a fault causes the packet's loss.
+    """Yield the trace summary entries that say where a packet is lost because of a fault.
 
     The entries omit the details of the fault, because a tenant may not be allowed to see them.
     """
