@@ -87,16 +87,18 @@ class _Pinger:
                     self.socket.send(self._request(size))
 
     def _sizes(self) -> Iterator[int]:
-        """Yield the packet sizes for the next echo requests.
+        """Yield the packet sizes for the next round of pings, largest first.
 
-        The largest request is sent first, so that a rate limit cannot drop only the largest request.
+        If the largest ping came last, an ICMP rate limit could drop it, and the path MTU would appear too
+        small.
         """
         yield self._size
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size
             return
-        # Search for the path MTU by adding each power of two to the largest packet size that got a reply.
-        # Each round of pings at least halves the remaining distance to the path MTU.
+        # Try packets that are 1, 2, 4, 8, ...
+        # bytes larger than the largest successful ping.
+        # Each round of pings at least halves the range of possible path MTU values.
         steps = (self._size - self._largest - 1).bit_length()
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))
 
@@ -118,7 +120,10 @@ class _Pinger:
 
 
 def _open_socket(version: int) -> socket.socket:
-    """Open an echo socket, or a raw socket if `net.ipv4.ping_group_range` forbids echo sockets: icmp(7)."""
+    """Open an unprivileged ICMP socket for pings, or fall back to a raw socket.
+
+    The sysctl `net.ipv4.ping_group_range` may forbid unprivileged ICMP sockets (see icmp(7)).
+    """
     if version == 4:
         family, protocol = socket.AF_INET, socket.IPPROTO_ICMP
         option = socket.IPPROTO_IP, IP_MTU_DISCOVER

@@ -1,6 +1,6 @@
-"""Find the bridge ports that carry the host's own traffic after a NIC has become an uplink.
+"""Find the physical NICs that serve both as a bridge's uplink and as the host's own connection.
 
-The module reads sysfs instead of netlink, so that commands start quickly.
+The module reads sysfs instead of netlink, so that CLI commands start quickly.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from vswitchctl.model.state.resources import parse_alias
 
 
 def moved_devices() -> list[str]:
-    """Return the uplink NICs for which vswitchctl has moved the host's traffic to a bridge port.
+    """Return the uplink NICs whose host IP addresses vswitchctl has moved to a veth interface.
 
-    The function reads sysfs, so commands can call it while the daemon is not running.
+    The function reads sysfs, so it works while the daemon is not running.
     """
     devices = Path("/sys/class/net")
     aliases = {path.parent.name: path.read_text() for path in devices.glob("*/ifalias")}

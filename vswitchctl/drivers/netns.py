@@ -85,12 +85,11 @@ def enter(namespace: str) -> None:
 def runs_in(pid: int, namespace: str) -> bool:
     """Check whether a process runs in the named network namespace.
 
-    The check compares the inode number of /proc/PID/net/dev, which is world-readable and differs between
-    namespaces (fs/proc/generic.c, proc_register). Linux reuses an inode number only after its namespace is
-    destroyed. The process keeps its namespace alive, so a false match is impossible.
+    The usual way is to read /proc/PID/ns/net. For another user's process, that requires CAP_SYS_PTRACE
+    (namespaces(7)), which the daemon lacks.
 
-    The check cannot use /proc/PID/ns/net. For another user's process, that file requires CAP_SYS_PTRACE
-    (namespaces(7)), which the systemd unit does not grant.
+    The check uses the world-readable file /proc/PID/net/dev instead. That file has a different inode number
+    in each existing namespace (proc_register in fs/proc/generic.c).
     """
     return run_in_thread(lambda: _enter_and_compare(pid, namespace))
 

@@ -1,12 +1,11 @@
-"""The keeper process, which restarts dnsmasq after a crash and relays dnsmasq's DNS queries.
+"""A helper process (the keeper) that restarts dnsmasq after a crash and relays its DNS queries.
 
-The keeper keeps running while the vswitchctl daemon is stopped. Each dnsmasq runs in its own network
-namespace. The keeper receives dnsmasq's queries on a socket in that namespace, and forwards them to resolvers
-from the host's namespace. dnsmasq has no other path out of its namespace, so only DNS messages pass between a
-tenant's network and the host.
+Each dnsmasq runs in an isolated network namespace and cannot reach upstream DNS servers. The keeper forwards
+the queries through the host's network. Only DNS messages can therefore pass between a tenant's network and
+the host.
 
-In each namespace, the keeper also repairs the packet filter and blackhole rules (`protection.py`) and runs a
-DHCPv6 proxy (`dhcp6_proxy.py`).
+The keeper also repairs dnsmasq's packet filter and blackhole routing rules, and runs a DHCPv6 proxy. The
+keeper continues to run while the vswitchctl daemon is stopped.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ class Keeper:
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
         # All DNS relays of a network share one rate limiter.
-        # The weak reference frees the rate limiter when no relay uses it.
+        # Weak references let Python free a DNS rate limiter when it is no longer used.
         self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:
@@ -78,7 +77,7 @@ class Keeper:
         name = instance.namespace
         pid = instance.pid
         if pid is None:
-            # Check again under the lock, so that a deliberate restart by the daemon is not seen as a crash.
+            # The daemon may be restarting dnsmasq, so wait for the directory lock and read the PID again.
             with lock_directory(self._directory):
                 pid = instance.pid
         if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
@@ -131,8 +130,8 @@ class Keeper:
         """Start the DNS relay for a dnsmasq instance, and start monitoring its packet filter."""
         await self._close_relay_and_guard(instance.namespace)
         owner = instance.owner
-        # Skip a dnsmasq instance whose files or network namespace do not exist yet.
-        # The daemon sends SIGHUP to this process after creating the files and the namespace.
+        # Skip a dnsmasq instance whose configuration files or network namespace do not exist yet.
+        # The daemon sends SIGHUP to this process when it has finished setting up a dnsmasq instance.
         if not owner or not (NETNS_DIR / instance.namespace).exists():
             return
         report = partial(

@@ -35,7 +35,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
     `addresses` maps each namespace to the IP address on which dnsmasq listens.
     """
     with ExitStack() as stack:
-        with ThreadPoolExecutor(1) as thread:  # The thread stays in a namespace, so it must not be reused.
+        with ThreadPoolExecutor(1) as thread:  # Only a temporary thread may enter dnsmasq's namespaces.
             waiting = thread.submit(_open_sockets, addresses, stack).result()
         opened = set(waiting)
         selector = stack.enter_context(selectors.DefaultSelector())
@@ -56,7 +56,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
 def _open_sockets(addresses: Mapping[str, str], stack: ExitStack) -> dict[str, socket.socket]:
     """Open a UDP socket in each of the given network namespaces, skipping missing namespaces.
 
-    The sockets are not connected, so only a reply makes a socket readable.
+    The sockets are left unconnected, so that an ICMP error cannot be mistaken for a DNS reply.
     """
     sockets = {}
     for namespace, address in addresses.items():

@@ -25,8 +25,8 @@ RULE_PRIORITY: Final = 1
 _ADD_RULE: Final = (rtnl.RTM_NEWRULE, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE)
 """The netlink message type and flags for adding a routing rule.
 
-pyroute2's command "add" is not used, because it sets NLM_F_EXCL. With that flag, Linux can reject the new
-rule as a duplicate if a more specific rule exists.
+Unlike pyroute2's "add" command, the flags omit NLM_F_EXCL. With NLM_F_EXCL, Linux can mistake the new rule
+for a duplicate of a more specific rule.
 """
 
 _ALWAYS_LISTED: Final = ("FRA_TABLE", "FRA_SUPPRESS_PREFIXLEN", "FRA_PROTOCOL")
@@ -73,7 +73,7 @@ def _discards_first(rules: list[fibmsg]) -> bool:
 
 
 def _read_rules(iproute: IPRoute, family: int) -> list[fibmsg]:
-    """Return, in order, the rules that Linux applies to a packet that is not for a local address."""
+    """Return the policy routing rules in order, without the rules that look up the local table."""
     rules = iproute.get_rules(family=family)
     return [rule for rule in rules if rule["family"] == family and rule["table"] != RT_TABLE_LOCAL]
 

@@ -56,10 +56,11 @@ def _protect(channel: Channel) -> None:
 
 
 class Guard:
-    """Repairs the packet filter and blackhole routing rules in dnsmasq's namespace until closed.
+    """Runs three background tasks for one dnsmasq instance.
 
-    The guard also runs the DHCPv6 proxy, and sends a NAK if a DHCPv4 client renews an address that is no
-    longer reserved for the client.
+    - The first task repairs dnsmasq's packet filter and blackhole routing rules.
+    - The second task sends a DHCPNAK if a client tries to renew an outdated address.
+    - The third task runs the DHCPv6 proxy.
     """
 
     def __init__(self, instance: Instance, report: Callable[[str], None]) -> None:
@@ -122,7 +123,7 @@ async def _keep_protected(instance: Instance, changes: socket.socket, report: Ca
         try:
             await asyncio.to_thread(protect, instance.namespace)
         except UserError as error:
-            # A missing namespace is not reported, because the daemon will recreate it or delete the service.
+            # Ignore a missing namespace, because the daemon recreates it if dnsmasq is still needed.
             failure = str(error) if (NETNS_DIR / instance.namespace).exists() and instance.wanted else ""
         if failure != last_failure:
             report(failure)

@@ -1,11 +1,11 @@
-"""A tc ingress filter that protects dnsmasq by accepting only legitimate client requests.
+"""A tc ingress filter that protects dnsmasq from forged and harmful client requests.
 
-dnsmasq trusts the contents of a DHCP message, and OpenFlow cannot inspect the contents. For example, a client
-could put another client's MAC address in the field chaddr. A DHCPDECLINE would disable a reservation for ten
-minutes (dnsmasq, src/rfc2131.c, DHCPDECLINE; src/rfc3315.c, DHCP6DECLINE). The filter drops all DHCPv6
-messages, because dnsmasq receives DHCPv6 only through `dhcp6_proxy.py`.
+OpenFlow cannot inspect the DHCP payload, and dnsmasq trusts it. Without the filter, a client could claim
+another client's MAC address. A client could also disable a reservation for ten minutes by sending a
+DHCPDECLINE (see src/rfc2131.c and src/rfc3315.c of dnsmasq).
 
-The filter is attached to the interface inside dnsmasq's namespace, not to an Open vSwitch port.
+The filter runs on the interface inside dnsmasq's namespace. It drops all DHCPv6 messages from clients,
+because DHCPv6 must go through a proxy (`dhcp6_proxy.py`).
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _check_ipv6() -> Iterator[Line]:
     yield Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="drop")
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, *ICMPV6_REQUESTS)
     # ICMPv6 fragments are accepted so that large pings work.
-    # Linux ignores fragmented neighbour discovery messages (RFC 6980).
+    # Fragments cannot smuggle in neighbour discovery, as Linux ignores fragmented ND messages (RFC 6980).
     yield "fragment6"
     yield from _accept_only(bpf.LOAD_BYTE, IPV6_PAYLOAD, socket.IPPROTO_ICMPV6)
     yield "dns6"
@@ -120,8 +120,8 @@ def _check_ipv4() -> Iterator[Line]:
 def _check_dhcp_client() -> Iterator[Line]:
     """Yield BPF instructions that drop spoofed DHCPv4 messages.
 
-    A message is spoofed if chaddr differs from the source MAC address, or if the reply would not go to the
-    sender.
+    The client hardware address (chaddr) must equal the frame's source MAC address. The message must not
+    redirect the server's reply to a different IP address.
     """
     yield from require(bpf.LOAD_HALF, HTYPE, 0x0106)  # The hardware address is a MAC address of 6 bytes.
     yield from _compare(bpf.LOAD_WORD, SOURCE_MAC, CHADDR, otherwise="drop")
@@ -129,19 +129,18 @@ def _check_dhcp_client() -> Iterator[Line]:
     yield from require(bpf.LOAD_WORD, GIADDR, 0)
     yield from _compare(bpf.LOAD_WORD, IPV4_SOURCE, CIADDR, then="options")
     yield Instruction(bpf.IF_EQUAL, 0, then="options")
-    # A DHCP client may rebind its lease with the source address 0.0.0.0.
-    # dnsmasq acknowledges a rebinding request only if the address is reserved for the client.
+    # Accept a DHCPREQUEST from 0.0.0.0, because a client may use that source address to rebind its lease.
+    # A client cannot steal an address by rebinding, because dnsmasq checks the client's reservation.
     yield from require(bpf.LOAD_WORD, IPV4_SOURCE, 0)
     yield from require(bpf.LOAD_HALF, OPTIONS, MESSAGE_TYPE << 8 | 1)
     yield from _accept_only(bpf.LOAD_BYTE, OPTIONS + 2, REQUEST)
 
 
 def _check_dhcp_type() -> Iterator[Line]:
-    """Yield BPF instructions that check the DHCP message type, in order to drop a DHCPDECLINE.
+    """Yield BPF instructions that drop unwanted DHCP message types, such as DHCPDECLINE.
 
-    Like dnsmasq, the filter uses the first message type option. A message without that option is a BOOTP
-    request and is accepted. If the search reads past the end of the frame, the frame has no message type, and
-    Linux accepts the frame.
+    If a message has several message type options, the first option counts, as in dnsmasq. A message without a
+    type is accepted as a BOOTP request, even if its options are truncated.
     """
     yield Instruction(bpf.LOAD_WORD, COOKIE)
     yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")
@@ -150,7 +149,7 @@ def _check_dhcp_type() -> Iterator[Line]:
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 0)
         yield Instruction(bpf.IF_EQUAL, MESSAGE_TYPE, then="message type")
         yield Instruction(bpf.IF_EQUAL, END, then="accept")
-        # With option overload, the message type could be hidden in the DHCP field 'file'.
+        # Drop messages with DHCP option 52 (overload), which could hide the message type in the 'file' field.
         yield Instruction(bpf.IF_EQUAL, OVERLOAD, then="drop")
         yield Instruction(bpf.IF_EQUAL, PAD, then=f"skip {number}")
         yield Instruction(bpf.LOAD_BYTE_AFTER_X, 1)
@@ -169,11 +168,11 @@ _VERDICTS: Final[tuple[Line, ...]] = (
 )
 
 # The BPF program is assembled in two sections, because a conditional jump can skip at most 255 instructions.
-# Each section of the program ends with its own "accept" and "drop" labels.
+# Each section of the BPF program has its own "accept" and "drop" jump targets.
 PROGRAM: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
-        # Accept looped-back multicast packets, because the local DHCPv6 proxy uses them to reach dnsmasq.
+        # Accept looped-back multicast packets, so that vswitchctl's DHCPv6 proxy can reach dnsmasq.
         Instruction(bpf.IF_EQUAL, socket.PACKET_LOOPBACK, then="accept"),
         Instruction(bpf.LOAD_HALF, ETHERTYPE),
         Instruction(bpf.IF_EQUAL, ARP, then="accept"),

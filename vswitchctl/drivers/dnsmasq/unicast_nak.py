@@ -22,7 +22,7 @@ from vswitchctl.drivers.netlink import classic_bpf as bpf
 LOG = logging.getLogger(__name__)
 
 # RFC 2131 and RFC 2132 define the DHCP client port and the message and option codes.
-# RFC 1542 section 2.1 defines the minimum length of a message.
+# A DHCP message must be at least 300 bytes long (RFC 1542 section 2.1).
 _CLIENT_PORT, _BOOTREPLY, _NAK, _SERVER_ID, _MIN_MESSAGE_BYTES = 68, 2, 6, 54, 300
 _IPV4_HEADER_BYTES: Final = 20
 _SIOCGIFADDR: Final = 0x8915
@@ -51,7 +51,7 @@ async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -
             if frame.startswith(mac, frames.CHADDR) and reservations.is_outdated(mac, leased):
                 server = fcntl.ioctl(clients, _SIOCGIFADDR, struct.pack("40s", DEVICE.encode()))[20:24]
                 clients.send(mac, frames.IPV4, _nak_packet(frame, mac, server, leased))
-        except OSError as error:  # This failure is only logged, because dnsmasq still broadcasts its own NAK.
+        except OSError as error:  # If the unicast NAK fails, dnsmasq still broadcasts its own NAK.
             LOG.debug("cannot send a DHCP NAK in namespace %s: %s", instance.namespace, error)
 
 

@@ -49,7 +49,7 @@ def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
         try:
             reported = domain.interfaceAddresses(source)
         except libvirt.libvirtError:
-            continue  # A source fails if, for example, no network has DHCP leases or the guest agent hangs.
+            continue  # The lookup fails if, for example, there are no DHCP leases or the guest agent hangs.
         for mac, texts in _parse_addresses(reported):
             by_mac.setdefault(mac, Addresses(name, texts))
     return by_mac
@@ -72,9 +72,11 @@ def attach(
 ) -> None:
     """Attach a NIC of type 'ethernet' to a domain.
 
-    The daemon connects the NIC to a bridge if a topology declares the NIC. `checksums` allows the VM to
-    offload checksums to the host. `mtu` is the MTU of the NIC's network. Raises UserError if the domain
-    already has the MAC address, or if the domain is stopped and `config` is false.
+    If `config` is true, the NIC is added to the domain's persistent XML. If `checksums` is true, the VM may
+    offload checksums to the host.
+
+    Raises UserError if the domain already has the MAC address, or if the domain is stopped and `config` is
+    false.
     """
     if any(interface.mac == mac for interface in domain.interfaces):
         raise UserError(
@@ -94,8 +96,8 @@ def attach(
 def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
     """Request that a NIC be detached. libvirt completes the request when the VM releases the NIC.
 
-    Raises NotFound if the domain has no such NIC, and UserError if the domain is stopped and `config` is
-    false.
+    If `config` is true, the NIC is removed from the domain's persistent XML. Raises NotFound for an unknown
+    MAC address, and UserError if the domain is stopped and `config` is false.
     """
     if all(interface.mac != mac for interface in domain.interfaces):
         raise NotFound(
@@ -106,8 +108,7 @@ def detach(handle: Any, domain: Domain, mac: str, *, config: bool) -> None:
         (libvirt.VIR_DOMAIN_AFFECT_LIVE, 0),
         (libvirt.VIR_DOMAIN_AFFECT_CONFIG, libvirt.VIR_DOMAIN_XML_INACTIVE),
     ):
-        # Detach the NIC separately from the live XML and from the persistent XML.
-        # The NIC may be in only one XML document, or have a different <source> in each.
+        # Detach the NIC in two steps, because a domain's live XML and persistent XML can differ.
         element = xml.nic_detach_xml(handle.XMLDesc(inactive), mac) if flags & flag else ""
         if element:
             handle.detachDeviceFlags(element, flag)

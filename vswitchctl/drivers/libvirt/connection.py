@@ -51,7 +51,7 @@ _PAUSED_FOR_MIGRATION: Final = (
 """libvirt sends this event and detail code when it pauses a migrating domain on the source host."""
 
 _RUNNING_EVENTS: Final = (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_RESUMED)
-"""These lifecycle events mean that a domain runs on this host, after a start or a failed migration."""
+"""libvirt sends these events when a domain starts or resumes, for example after a failed migration."""
 
 _DOMAIN_EVENTS: Final = (
     libvirt.VIR_DOMAIN_EVENT_ID_DEVICE_ADDED,
@@ -73,10 +73,9 @@ class LibvirtState:
 
 
 def has_resumed(known: Domain | None, answer: Domain) -> bool:
-    """Return whether a domain appears to run again after pausing for an outgoing migration.
+    """Return whether libvirt reports a domain as running although it had paused to migrate away.
 
-    `known` is the cached state of the domain, and `answer` is libvirt's latest reply. A delayed reply from
-    before the pause also shows a running domain. Trust the result only if no newer read of the domain is
+    libvirt's reply may be older than the pause. Trust the result only if no newer query for the domain is
     pending.
     """
     return known is not None and known.migration == "out" and answer.runs
@@ -85,14 +84,12 @@ def has_resumed(known: Domain | None, answer: Domain) -> bool:
 class Connection:
     """A connection to one libvirt URI, with a thread that caches libvirt's domains and networks.
 
-    The thread calls `on_change` after each update of the cache. If a domain pauses for an outgoing migration,
-    the thread calls `on_leaving` immediately, before reading the domain again.
+    The thread calls `on_change` when the cache changes, and `on_leaving` as soon as a domain pauses to
+    migrate to another host.
 
-    Callers read these attributes:
-    - `told` is the cache.
-    - `paused` records each domain's last outgoing migration as (monotonic time, downtime in ms). Look up a
-      domain by name or UUID.
-    - `left` has the UUIDs of the domains that paused to migrate away and have not run here since.
+    - The attribute `told` is the cache.
+    - The attribute `paused` has the monotonic time and the downtime (ms) of each domain's last migration.
+    - The attribute `left` has the UUIDs of the domains that are paused to migrate away, or have done so.
     """
 
     def __init__(
@@ -169,14 +166,14 @@ class Connection:
             ).start()
 
     def _check_queued_domains(self) -> None:
-        """Check the queued domains for incoming migrations, one domain at a time.
+        """Check for each queued domain whether it is migrating to this host.
 
-        A check can block until the domain has started. Checks cannot run in parallel, because libvirtd limits
-        a client's concurrent requests, and the threads that read domains may use all but one of them.
+        A check can block until the domain has started. The checks run one at a time, to stay within
+        libvirtd's limit on concurrent requests per client.
         """
         while True:
             with self._wake:
-                # Skip the domains that have finished starting since they were queued.
+                # A domain that has finished starting no longer needs the check for an incoming migration.
                 while self._check_queue and self._check_queue[0] not in self._asked:
                     self._check_queue.popleft()
                 if not self._check_queue:
@@ -220,8 +217,8 @@ class Connection:
     def _job_event(self, _connection: Any, domain: Any, stats: dict[str, Any], _opaque: Any) -> None:
         """Record the downtime of a completed migration.
 
-        libvirt's net downtime is preferred, because that value is not affected by clock differences between
-        the hosts.
+        libvirt's statistic `downtime_net` is used if available, because clock differences between the hosts
+        do not affect it.
         """
         downtime_ms = stats.get(
             libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
@@ -271,7 +268,7 @@ class Connection:
             self._wake.notify_all()
 
     def _on_read_finished(self) -> None:
-        """Wake the connection's thread after a thread of the reader pool has finished a libvirt call."""
+        """Wake the thread that updates the cache, because a reply from libvirt has arrived."""
         with self._wake:
             self._answered = True
             self._wake.notify_all()
@@ -323,7 +320,7 @@ class Connection:
             names = {domain.UUIDString(): domain.name() for domain in self._connection.listAllDomains()}
             self._publish(replace(self._read(names, names), networks=self._read_networks()), is_new=has_left)
             with self._wake:
-                # Forget deleted domains, whose events may have been missed while libvirt was disconnected.
+                # Forget deleted domains, in case a deletion event was missed during a lost connection.
                 self._asked.intersection_update(names)
                 self._coming.intersection_update(names)
         else:
@@ -391,16 +388,16 @@ class Connection:
     def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.
 
-        If `is_new` is true, always call `on_change`, because an earlier update has not been reported yet.
+        Pass `is_new=True` to force the callback if an earlier change has not been reported yet.
         """
         if is_new or told != self.told:
             self.told = told
             self._on_change()
 
     def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
-        """Return the cached libvirt state with the given domains shown as paused for migration.
+        """Return a copy of the cache in which the given domains are marked as paused for migration.
 
-        `leaving` has the UUIDs of the domains. Only running domains are changed.
+        Domains that are not running are left unchanged.
         """
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
@@ -416,8 +413,8 @@ class Connection:
     def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        For a full reload, pass the names of all existing domains in `there`, keyed by UUID. Domains that no
-        longer exist are then removed from the copy.
+        The optional argument `there` lists all existing domains as {UUID: name}. It is used to remove deleted
+        domains from the cache.
         """
         cached = self.told.domains
         domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
@@ -438,8 +435,8 @@ class Connection:
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
         domain = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
-        # If the domain is no longer starting or migrating, forget whether it was migrating to this host.
-        # An event handler cannot clean up instead, because libvirt sends no event for a failed start.
+        # Clear the "incoming migration" flag of a domain that is no longer starting or migrating.
+        # libvirt sends no event if a domain fails to start, so the domain's state is checked after each read.
         if domain is None or not (domain.starting or domain.migration):
             with self._wake:
                 self._asked.discard(uuid)

@@ -30,7 +30,7 @@ STATES: Final = {
 _STARTING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
 _MIGRATING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
-"""Both the source and the destination host report this state and reason for a paused, migrating domain."""
+"""libvirt's state and reason codes for "paused for migration". Source and destination use the same codes."""
 
 _POST_COPY_STATES: Final = frozenset(
     (libvirt.VIR_DOMAIN_PAUSED, reason)
@@ -57,8 +57,10 @@ def call_if_exists(call: Callable[[], T]) -> T | None:
 def is_incoming(domain: Any) -> bool:
     """Return whether a starting domain is migrating from another host. Raises libvirtError.
 
-    libvirt announces an incoming migration only after QEMU has started, when most of the memory may already
-    be copied. For a domain that is not migrating, this function blocks until the domain has started
+    This check is needed because libvirt's migration event comes late, when most of the memory may already be
+    copied.
+
+    If the domain is booting normally, the call blocks until the domain has started
     (qemuDomainGetJobStatsInternal in src/qemu/qemu_driver.c).
     """
     try:
@@ -76,10 +78,10 @@ def read_domain(
 ) -> Domain | None:
     """Read a domain from libvirt by UUID, or return None if the domain no longer exists.
 
-    If libvirt cannot describe the domain, return the last known state (`former`), flagged as unreadable.
-    `coming` has the UUIDs of the domains that are known to be migrating to this host.
+    If reading the details fails, return the domain's last known state with an error message. Raises
+    libvirtError only if the connection fails.
 
-    Raises libvirtError only if the connection fails.
+    The argument `coming` lists the UUIDs of the domains that are migrating to this host.
     """
     domain: Any = call_if_exists(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
@@ -147,7 +149,7 @@ def _build_network(network: Any, uri: str) -> LibvirtNetwork:
     )  # fmt: skip
     if not is_ours(observed.uuid):
         return observed
-    # Read the network's MTU from the persistent XML, because the live XML shows the MTU at startup.
+    # Read the network's MTU from the persistent XML, because the live XML may show an outdated MTU.
     # virNetworkUpdate cannot change the MTU of a running network.
     try:
         definition = xml.network(network.XMLDesc(libvirt.VIR_NETWORK_XML_INACTIVE))

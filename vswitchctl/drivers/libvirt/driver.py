@@ -81,7 +81,7 @@ class LibvirtDriver:
         """
         states = tuple(connection.told for connection in self._connections)
         with self._lock:
-            # The states can be compared by identity, because each change creates a new state object.
+            # Comparing with `is` is enough, because each change in libvirt creates a new LibvirtState object.
             if len(states) != len(self._cache[0]) or any(
                 state is not cached_state for state, cached_state in zip(states, self._cache[0], strict=True)
             ):
@@ -102,9 +102,9 @@ class LibvirtDriver:
         return tuple(connection.uri for connection in self._connections)
 
     def look_again(self, uuids: AbstractSet[str]) -> None:
-        """Schedule a background read of the given domains and of newly started domains.
+        """Schedule a cache update for the given domains and for any newly started domains.
 
-        Call this method if the TAP devices in the kernel do not match the state that libvirt has reported.
+        Call this method if the kernel's TAP devices suggest that the cache is outdated.
         """
         for connection in self._connections:
             connection.look_again(uuids & connection.told.domains.keys())
@@ -218,7 +218,7 @@ class LibvirtDriver:
         return next((record[1] for record in records if record is not None and record[0] >= since), None)
 
     def has_left(self, uuid: str) -> bool:
-        """Return whether a domain paused for an outgoing migration and has not run on this host since."""
+        """Return whether a domain has migrated to another host, or is paused in order to do so."""
         return any(uuid in connection.left for connection in self._connections)
 
     def _connection(self, domain: Domain) -> Connection:

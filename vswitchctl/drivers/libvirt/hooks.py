@@ -1,6 +1,6 @@
 """Check that vswitchctl's libvirt hook scripts are installed.
 
-The hooks protect the host while the daemon is not running.
+The hooks keep VM traffic away from the host's IP stack while the daemon is not running.
 """
 
 from __future__ import annotations

@@ -24,9 +24,9 @@ NEVER_EXPIRES: Final = 0
 
 
 class Lease(NamedTuple):
-    """An IP address of a NIC.
+    """A DHCP lease, consisting of a MAC address and an IP address.
 
-    A lease has no host name, because libvirt's NSS module would then resolve tenants' names on the host.
+    The VM's name is left out, so that the host does not resolve tenants' names through libvirt's NSS module.
     """
 
     mac: str

@@ -23,7 +23,7 @@ class LivenessCheck:
         self._calls: dict[str, Future[str]] = {}
 
     def problems(self, timeout: float) -> dict[str, str]:
-        """Map each URI to the reason why its libvirtd does not reply, or to '' if it replies."""
+        """Probe libvirtd at each URI, and return {URI: error message}. An empty message means success."""
         for connection in self._connections:
             if connection.uri not in self._calls or self._calls[connection.uri].done():
                 call = self._calls[connection.uri] = Future[str]()
@@ -44,7 +44,7 @@ def _call(connection: Connection, result: Future[str]) -> None:
         return
     try:
         # libvirtd replies to getLibVersion even if all its regular worker threads are busy.
-        # libvirt's src/remote/remote_protocol.x declares getLibVersion as a high-priority call.
+        # libvirtd treats getLibVersion as a high-priority call (see src/remote/remote_protocol.x).
         handle.getLibVersion()
     except libvirt.libvirtError as error:
         result.set_result(str(error))

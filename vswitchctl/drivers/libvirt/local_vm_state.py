@@ -205,8 +205,7 @@ def _describe_local_source(source: ET.Element, pools: _Pools) -> Iterator[str]:
 def _devices(root: ET.Element) -> Iterator[LocalItem]:
     """Yield the host devices that are passed through to the domain.
 
-    Passthrough devices cannot migrate, because the destination host has different hardware at their
-    addresses.
+    These devices cannot migrate, because the same bus address means different hardware on another host.
     """
     for device in root.findall("./devices/hostdev"):
         yield LocalItem("devices", f"a host device of type {device.get('type', 'host')}")

@@ -1,8 +1,8 @@
 """Run live and cold migrations through libvirt, with support for progress, post-copy and abort.
 
-libvirt's "undefine source" flag deletes the state of an emulated TPM, although a cold migration does not copy
-that state (qemuDomainRemoveInactive in src/qemu/qemu_domain.c). After a cold migration, this module therefore
-undefines the source domain itself and keeps all files.
+A cold migration does not copy the state of a VM's emulated TPM. libvirt's "undefine source" flag would
+therefore delete the only copy (qemuDomainRemoveInactive in src/qemu/qemu_domain.c). To keep the TPM files,
+this module undefines the source domain in a separate step.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ The VM then runs on the destination host, while part of its memory is still on t
 
 
 class _Destination:
-    """A libvirt connection to the destination host, opened on first use because few migrations need it."""
+    """A libvirt connection to the destination host of a migration, opened only when it is needed."""
 
     def __init__(self, uri: str) -> None:
         self._uri = uri
@@ -57,12 +57,12 @@ class _Destination:
 def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[MigrationProgress]:
     """Migrate a libvirt domain to `uri`, and yield the progress.
 
-    If the domain is not running, only its definition is moved (cold migration). Closing the generator early
-    aborts the migration. After the switch to post-copy, closing the generator waits for the migration to
-    finish instead.
+    If the domain is not running, only its definition is moved (cold migration). Closing the generator aborts
+    the migration. In the post-copy phase an abort is impossible, so closing waits for the migration to
+    finish.
 
-    Raises UserError if libvirt fails, or if the domain would lose local state that `request.leave` does not
-    list. Raises Aborted if the migration is aborted.
+    Raises UserError if libvirt fails, or if the VM would lose local resources, such as disks, without the
+    user's consent. Raises Aborted if the migration is aborted.
     """
     name, uuid, running = domain.name(), domain.UUIDString(), bool(domain.isActive())
     with closing(_Destination(uri)) as destination:
@@ -89,7 +89,7 @@ def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: s
     """Raise UserError if the destination host already has a different domain with the same name."""
     try:
         existing_domain = destination().lookupByName(name)
-    # If the lookup fails, no name conflict is known, so the caller reports the original migration error.
+    # Assume that there is no name conflict if the domain cannot be found on the destination host.
     except libvirt.libvirtError:
         return
     if existing_domain.UUIDString() != uuid:
@@ -188,7 +188,7 @@ def _run_migration(
     if failure:
         raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
     # The final progress report omits the downtime, because the last polled value is only an estimate.
-    # If the migration finished between two polls, the VM's memory size is reported as the total to copy.
+    # If the migration was too fast to yield statistics, report the VM's memory size as the amount copied.
     final_values = {
         "phase": "done",
         "remaining": 0,
@@ -227,7 +227,7 @@ def _poll_progress(
 ) -> MigrationProgress:
     try:
         stats = domain.jobStats()
-        # Post-copy starts after the first pass over memory, when little is left to fetch.
+        # Switch to post-copy after the VM's memory has been copied once, so that few pages are missing.
         if request.post_copy and last.phase == "copying" and stats.get("memory_iteration", 0) > 1:
             domain.migrateStartPostCopy()
             last = last.model_copy(update={"phase": "post-copy"})

@@ -1,8 +1,8 @@
-"""Define placeholder libvirt networks, so that a domain's XML can name a vswitchctl network.
+"""Define placeholder networks in libvirt, so that a VM's XML can refer to a vswitchctl network.
 
-Each placeholder is an unconnected Linux bridge that libvirt creates at every start. The placeholder is
-"isolated" and has no IP address, so libvirt starts no dnsmasq for it. The bridge ports are isolated from each
-other, so a VM has no connectivity until the daemon connects the VM's TAP device to Open vSwitch.
+libvirt attaches a starting VM to the placeholder, which is a Linux bridge with isolated ports. The VM has no
+connectivity until the daemon moves its TAP device to Open vSwitch. The placeholder has no IP address, so
+libvirt starts no dnsmasq for it.
 
 libvirt's "Network XML format" describes the XML elements.
 """

@@ -1,4 +1,4 @@
-"""Thread pool for slow calls to libvirt, which returns partial results after a timeout."""
+"""Run libvirt calls in a thread pool, and return partial results if some calls take too long."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ other call.
 """
 
 ANSWER_TIMEOUT: Final = scaled(1.0)
-"""The pool stops waiting if no libvirt call finishes for this many seconds.
+"""The timeout in seconds for the next reply from libvirt.
 
-The caller then gets partial results, and receives the remaining results with a later read. A domain counts as
-slow if its last call exceeded this timeout.
+After the timeout, `read` returns the results that have arrived so far. Late results are returned by a later
+call of `read`. A domain counts as slow if its last reply took longer than this timeout.
 """
 
 MAX_SLOW_READERS: Final = MAX_READERS - 1
@@ -60,11 +60,10 @@ class ReaderPool(Generic[T]):
             threading.Thread(target=self._run, name=f"{name} {number}", daemon=True).start()
 
     def read(self, keys: Collection[str]) -> tuple[Mapping[str, T], frozenset[str]]:
-        """Read the libvirt objects with the given keys, such as domain UUIDs, in parallel.
+        """Read libvirt objects in parallel. Each key, such as a domain UUID, identifies one object.
 
-        Return the available results and the keys that are still pending. The results include late replies to
-        earlier reads. If an object is already being read, it is read again afterwards. An exception in a
-        worker thread is raised in the caller's thread.
+        Return the results so far, and the keys for which libvirt has not replied yet. A later call returns
+        the missing results. Exceptions from worker threads are raised in the caller's thread.
         """
         self._again.update(key for key in keys if key in self._under_way)
         pending = {self._begin(key) for key in keys if key not in self._under_way}
@@ -105,10 +104,10 @@ class ReaderPool(Generic[T]):
             self._on_answer()
 
     def _ended(self, key: str, slow: bool, began: float) -> None:
-        """Record whether a finished libvirt call was slow.
+        """Record whether libvirt was slow to reply about a domain.
 
-        Call this method before delivering the result, because the result can immediately trigger another read
-        of the same domain.
+        Call this method before delivering the reply. The domain may be queried again immediately, and slow
+        domains use a separate queue.
         """
         with self._changed:
             self._slow_calls -= slow
@@ -116,9 +115,9 @@ class ReaderPool(Generic[T]):
             self._changed.notify()
 
     def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:
-        """Wait for the next queued libvirt call, or return None if the pool is closing.
+        """Wait for the next job in the queue, and return the tuple (job, expected to be slow).
 
-        Return the call together with a flag that is true if the call is expected to be slow.
+        Return None if the thread pool is closing.
         """
         with self._changed:
             while not self._closing:

@@ -29,7 +29,8 @@ MAX_INTERFACES: Final = 256
 MAX_VLANS: Final = 24
 """The parser reads at most this many VLAN tags of a NIC.
 
-vswitchctl stores the tags in the interface alias of the TAP device, which holds 256 bytes (IFALIASZ).
+vswitchctl saves the tags in the TAP device's interface alias, and an alias is limited to 256 bytes
+(IFALIASZ).
 """
 
 AGENT_CHANNEL: Final = "org.qemu.guest_agent.0"
@@ -113,8 +114,8 @@ def interfaces(text: str) -> Interfaces:
 def nic_detach_xml(text: str, mac: str) -> str:
     """Return the <interface> XML that libvirt needs to detach a NIC, or '' for an unknown MAC.
 
-    libvirt requires the <source> element (virDomainNetDefParseXML). The elements <alias>, <target> and
-    <address> are removed, because libvirt would refuse the request if they differed from the NIC's values.
+    The XML keeps <source>, which libvirt requires (virDomainNetDefParseXML). It omits <alias>, <target> and
+    <address>, because a mismatch in these elements would make the detach fail.
     """
     for node in read(text).findall("./devices/interface"):
         if _get(node.find("mac"), "address").lower() == mac:

@@ -18,12 +18,10 @@ def set_addresses(
     *,
     routed: bool = True,
 ) -> None:
-    """Add requests to `batch` that change a device's IP addresses from `present` to `wanted`.
+    """Add netlink requests to `batch` that change a device's IP addresses from `present` to `wanted`.
 
-    New addresses are added before old addresses are deleted. A device that loses its last address also loses
-    all its routes, including the routes of other programs.
-
-    If `routed` is true, the kernel adds a connected route for each subnet (IFA_F_NOPREFIXROUTE is not set).
+    New addresses are added first, because Linux deletes all routes of a device that loses its last address.
+    If `routed` is true, the kernel adds a connected route for each subnet.
     """
     stale, new = present - wanted, wanted - present
     # A device cannot have the same IPv6 address with two prefix lengths.

@@ -1,14 +1,11 @@
-"""Manage the nftables table that isolates the TAP devices of VMs from Linux bridges.
+"""Manage an nftables table that keeps the VMs of different tenants isolated when libvirtd starts.
 
-When libvirtd starts, it puts the TAP device of each running VM back into the Linux bridge that the domain XML
-names (virDomainNetNotifyActualDevice in libvirt's src/conf/domain_conf.c). VMs of different tenants could
-then share a segment until the daemon removes their TAP devices from that bridge.
+vswitchctl moves each VM's TAP device from libvirt's Linux bridge to Open vSwitch. When libvirtd starts, it
+moves the devices back (virDomainNetNotifyActualDevice in src/conf/domain_conf.c). Tenants could then reach
+each other through the Linux bridge. The table therefore drops all frames between these TAP devices and Linux
+bridges, even while the daemon is stopped.
 
-To prevent this, the TAP devices that are attached to Open vSwitch belong to a device group. The table drops
-all frames between that group and a Linux bridge, even while the daemon is stopped.
-
-pyroute2 encodes the messages, but its class NFTables cannot send them. NFTables puts each command into a
-separate transaction, and its `commit` for several messages does not report errors.
+pyroute2's class NFTables is not used, because it reports no errors for a transaction with several commands.
 """
 
 from __future__ import annotations
@@ -47,7 +44,7 @@ def create_guard_table() -> bool:
     Raises OSError, for example if the kernel does not support nftables for bridges.
     """
     # Leave an existing nftables table unchanged, because rewriting it would delay the start of VMs.
-    # Each nftables change waits for an RCU grace period in the kernel.
+    # Changes to nftables are slow, because the kernel waits for an RCU grace period after each change.
     if is_guarded():
         return False
     _commit(

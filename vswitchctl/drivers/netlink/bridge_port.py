@@ -23,9 +23,9 @@ libvirt removes the port from this VLAN if it configures other VLANs.
 
 
 def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
-    """Yield the netlink requests that restore the isolation and VLANs of a Linux bridge port.
+    """Yield the netlink requests that set the isolation and VLANs of a Linux bridge port.
 
-    The argument `words` has the saved settings, separated by spaces. Each request comes with a label for
+    The argument `words` lists the settings, separated by spaces. Each request is paired with a label for
     error messages, such as 'VLAN 10'.
     """
     if ISOLATED in words.split():

@@ -49,13 +49,11 @@ def _open_socket(groups: int, protocol: int) -> socket.socket:
 
 
 class Channel:
-    """A netlink connection to a network namespace, with a request socket and an event socket.
+    """A netlink connection to the calling thread's network namespace. The class is not thread-safe.
 
-    The sockets are opened in the calling thread's namespace. The class is not thread-safe.
-
-    Two attributes identify the namespace:
-    - `nsid` is its ID as seen from the root namespace, or None.
-    - `identity` is its inode number and ctime, which reveal if the namespace has been recreated.
+    One socket sends requests, and a second socket receives events. The attribute `identity` holds the
+    namespace's inode number and ctime, so that the driver can detect a recreated namespace. The attribute
+    `nsid` is the namespace's ID as seen from the root namespace.
     """
 
     nsid: int | None = None

@@ -40,9 +40,10 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
-"""The labels for epoll events from /run/netns, from the mount table and from the wake-up pipe.
+"""The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe.
 
-All remaining events are labelled with a namespace's name, so the slash prevents a collision.
+Network namespaces are event sources too. A namespace's name cannot contain a slash, so the names never
+collide.
 """
 
 NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
@@ -59,7 +60,7 @@ much as a dump of hundreds of devices.
 """
 
 NAMESPACE_DELETION_TIMEOUT = scaled(0.3)
-"""The driver waits this many seconds for another process to finish deleting an unmounted namespace."""
+"""The number of seconds that the driver allows for a concurrent `ip netns del` to finish."""
 
 BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon will retry the change"
 
@@ -67,14 +68,12 @@ BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon w
 class NetlinkDriver:
     """Reads and changes the host's network devices and named network namespaces through netlink.
 
-    The driver recognizes its devices by an ownership tag in the interface alias. For a namespace, the tag is
-    on the loopback device. A managed namespace must also have an ID (nsid) in the daemon's namespace, because
-    several daemons may share /run/netns. New objects are tagged early, so they remain recognizable after a
-    crash.
+    The driver recognizes its devices by a tag in their interface alias, and its namespaces by a tag on their
+    loopback device. Several daemons may share /run/netns, so the driver ignores namespaces that have no ID
+    (nsid) in the daemon's own namespace.
 
-    The state of a namespace is cached until a kernel event arrives. A background thread then calls
-    `on_change`, which must not do any I/O. Events between an `apply` and the next `read` cause no callback.
-    The class is thread-safe.
+    When the kernel reports a change, a background thread calls `on_change`. The callback must not do any I/O,
+    and is suppressed between an `apply` and the next `read`. The class is thread-safe.
     """
 
     def __init__(self, on_change: Callable[[], None] | None = None) -> None:
@@ -132,7 +131,7 @@ class NetlinkDriver:
         with self._lock:
             self._consume_events()
             if self._news:
-                # Wake the event thread to call `on_change`, because this read has consumed its events.
+                # The kernel has reported changes, so wake the thread that calls the `on_change` callback.
                 self._wake()
             if self._dirty or self._dirty_links or self._outdated or self._observed is None:
                 self._refresh()
@@ -145,9 +144,8 @@ class NetlinkDriver:
     ) -> list[Failure]:
         """Create, update or delete network devices and namespaces, and return the failed changes.
 
-        Do not mix deletions with creations or updates in one call. Devices that are already correct are kept.
-        If a device of vswitchctl conflicts with a change, the device is deleted. The callback `progress`
-        receives the number of newly completed changes.
+        Do not mix deletions with creations or updates in one call. The callback `progress` receives the
+        number of newly completed changes.
 
         Raises ApplyError if the kernel does not reply. Some changes may have been applied in that case, so
         the caller must read the state again.
@@ -260,9 +258,9 @@ class NetlinkDriver:
             return  # The pipe is full, so the event thread will wake up anyway.
 
     def _drain_wake_pipe(self) -> None:
-        """Empty the wake-up pipe.
+        """Empty the pipe that is used to wake the event thread.
 
-        Only the event thread may call this method. Otherwise the event thread could miss a wake-up.
+        Call this method only from the event thread, or a wake-up could be lost.
         """
         try:
             os.read(self._wake_read, 4096)
@@ -272,11 +270,9 @@ class NetlinkDriver:
     def _consume_events(self, ready: Collection[str] = ()) -> None:
         """Read the queued kernel events, and invalidate the affected cache entries.
 
-        An event does not trigger `on_change` if its cache entry is already invalid.
-
-        The event thread passes its epoll result as `ready`, because the mount table reports a change only
-        once per file descriptor. A second descriptor lets `read` detect the same change before the event
-        thread gets the lock.
+        The kernel reports a change of the mount table only once per file descriptor. The event thread must
+        therefore pass its epoll result as `ready`. Other threads detect the change through a separate file
+        descriptor.
         """
         changed = {MOUNTS} if self._mounts_read.changed() else set()
         for name in self._watch.ready(0) | changed | set(ready):
@@ -386,10 +382,10 @@ class NetlinkDriver:
         return [change for change in changes if change.key not in being_deleted], failures
 
     def _recheck_ownership(self, changes: Sequence[Change]) -> None:
-        """Make the next read check again whether the namespaces in `changes` belong to vswitchctl.
+        """Schedule a new check of whether vswitchctl owns the namespaces that are about to be changed.
 
-        The driver stops monitoring a namespace that loses vswitchctl's ownership tag, so it receives no event
-        if the tag is restored.
+        The cached result may be outdated, because the driver receives no events from namespaces that it
+        considers unmanaged.
         """
         for change in changes:
             if change.kind is Kind.NAMESPACE and self._foreign.pop(str(change.key), None) is not None:

@@ -31,7 +31,7 @@ class Mounts:
         return self._descriptor
 
     def changed(self) -> bool:
-        """Return whether the mount table has changed since this method or epoll last reported a change."""
+        """Return whether the mount table has changed since it was last polled."""
         poll = select.poll()
         poll.register(self._descriptor, select.POLLPRI)
         return bool(poll.poll(0))

@@ -15,9 +15,9 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 
 
 def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]:
-    """Return the MAC address table of each Linux bridge as {bridge: {MAC address: port}}.
+    """Return the learned MAC addresses of each Linux bridge as {bridge: {MAC address: port}}.
 
-    Only learned addresses are included. The argument `owned` lists the ports to skip.
+    Bridge ports whose names are listed in `owned` are skipped.
     """
     return call_iproute(lambda iproute: _read_learned(iproute, owned))
 

@@ -17,14 +17,11 @@ class Contents:
     """Holds the cached devices, addresses and routes of one network namespace.
 
     - `addresses` has the IP addresses that vswitchctl added, by ifindex.
-    - `nsid` is the namespace's ID as seen from the root namespace.
-    - `unchecksummed` has the ifindexes of vswitchctl's veth interfaces without TX checksum offload.
-    - `forwarding` is true if IP forwarding is on. It is read only if vswitchctl has a TUN device here.
-    - `but_taps` is a cache version, which stays the same if only TAP devices are reloaded.
-
-    Two fields are filled only for the root namespace:
-    - `everyones` has all global IP addresses, by ifindex.
-    - `given` has the global IP addresses that vswitchctl added, by ifindex.
+    - `unchecksummed` lists vswitchctl's veth interfaces that have TX checksum offload turned off.
+    - `forwarding` is true if the namespace has a TUN device of vswitchctl and forwards IP packets.
+    - `but_taps` is a version token for the cache. Updates of TAP devices do not change it.
+    - `everyones` has all global IP addresses of the host (root namespace only).
+    - `given` is the subset of `everyones` that vswitchctl added.
     """
 
     links: dict[str, Link] = field(default_factory=dict)
@@ -75,12 +72,9 @@ class Contents:
 class HostNamespaces:
     """Holds the netlink sockets and cached state of each network namespace that vswitchctl uses.
 
-    The daemon's own (root) namespace has the empty string as its name.
-
-    `names` lists the files in /run/netns for which no socket is open. Another program's namespace maps to
-    None. A file left over from a crash maps to the topology object for which the file was created.
-
-    `dropped` lists the deleted namespaces whose sockets must still be closed.
+    The root namespace has the empty string as its name. The field `names` lists the remaining files in
+    /run/netns, which belong to other programs or are left over from a crash. The field `dropped` lists the
+    deleted namespaces whose sockets must still be closed.
     """
 
     channels: dict[str, Channel] = field(default_factory=dict)
@@ -102,9 +96,10 @@ class HostNamespaces:
         return f"{owner.alias} {self.inode}"
 
     def marked(self, name: str) -> Owner | None:
-        """Return the topology object for which a leftover file in /run/netns was created.
+        """Return the topology object, such as a node, whose name is written in a file in /run/netns.
 
-        No namespace may be mounted on the file. Return None if this host's daemon did not create the file.
+        The daemon uses this method to recognize its leftover files after a crash. Return None if this daemon
+        did not create the file, or if a namespace is mounted on the file.
         """
         alias, _, inode = kernel.read_mark(name).rpartition(" ")
         return parse_alias(alias) if inode == str(self.inode) else None

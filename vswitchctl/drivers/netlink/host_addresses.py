@@ -45,7 +45,7 @@ RTA_CACHEINFO reports times in ticks, whereas RTA_EXPIRES expects seconds (net/i
 """
 
 COPIED_ADDRESS_FLAGS: Final = IFA_F_NODAD | IFA_F_NOPREFIXROUTE | IFA_F_MANAGETEMPADDR
-"""The address flags that are copied to the new device. The kernel derives the other flags itself."""
+"""The flags that an IP address keeps when it moves to another device. The kernel sets the other flags."""
 
 COPIED_ROUTE_ATTRIBUTES: Final = tuple(
     RTA[name]
@@ -58,9 +58,10 @@ COPIED_ROUTE_ATTRIBUTES: Final = tuple(
 
 
 def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
-    """Move the host's addresses and routes from each uplink NIC to the host's bridge port.
+    """Keep the host reachable when one of its NICs becomes the uplink of a bridge.
 
-    The port also gets the MAC address of the NIC.
+    The NIC's IP addresses and routes move to a veth interface that connects the host to the bridge. The veth
+    interface also gets the NIC's MAC address.
     """
     for change in changes:
         device, port = work.host.link(ROOT, str(change.key)), work.host.link(ROOT, change.desired.port)
@@ -79,10 +80,11 @@ def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
 def restore_host_addresses(
     work: Work, doomed: Mapping[LocatedLink, Change | None]
 ) -> dict[LocatedLink, Change | None]:
-    """Move the host's addresses and routes from bridge ports back to the uplink NICs.
+    """Move the host's IP addresses and routes back to its NICs before veth interfaces are deleted.
 
-    Call this function before deleting devices, and pass those devices as `doomed`. Return the devices that
-    are safe to delete. A port is not safe to delete if its addresses could not be moved.
+    While the host shares a NIC with a bridge, the host's addresses are on a veth interface. `doomed` lists
+    the devices that the caller plans to delete. Return that list without the veth pairs whose addresses could
+    not be moved.
     """
     root_devices = work.host.contents[ROOT]
     deleted_indexes = {
@@ -220,9 +222,9 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
     )
     multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
     if head[0] == socket.AF_INET6:
-        # Linux adds and deletes IPv6 next hops singly (ip6_route_multipath_add and _del in net/ipv6/route.c).
-        # List only the source device's next hops, so that the route's remaining next hops are not affected.
-        # Next hops that an interrupted attempt has already copied to the target device must be preserved.
+        # Linux adds and deletes each next hop of an IPv6 multipath route separately (see net/ipv6/route.c).
+        # Move only the next hops that use the source device, and leave the rest of the route unchanged.
+        # If an earlier move was interrupted, the route may already have next hops on the target device.
         hops = _hops(bytes(multipath))
         multipath = bytearray().join(
             multipath[offset : offset + length] for offset, index, length in hops if index == source.index

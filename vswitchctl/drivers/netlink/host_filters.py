@@ -52,9 +52,9 @@ class HostFilters:
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
         """Add tc ingress filters to devices that are about to come up or leave a bridge.
 
-        `filters` maps each ifindex to the desired filter. An existing drop-all filter is kept, because the
-        device has not joined its new bridge yet. If the kernel refuses a filter, the next `repair` reports
-        the error. Raises ApplyError.
+        `filters` maps each ifindex to the desired filter. If a device already drops all frames, it keeps that
+        stricter filter for now. If the kernel refuses a filter, the next call of `repair` reports the error.
+        Raises ApplyError.
         """
         self._set(
             {
@@ -84,8 +84,8 @@ class HostFilters:
     def repair(self, root: Contents, foreign: ForeignDevices, take_events: Callable[[], object]) -> Repair:
         """Add the missing tc ingress filters, and delete the unneeded filters. Raises ApplyError.
 
-        Before verifying the result, the method calls `take_events` to consume the netlink events that the
-        repair has caused. Otherwise those events would trigger another reconciliation.
+        The repair itself causes netlink events. The callback `take_events` must consume these events, so that
+        they do not trigger another reconciliation.
         """
         if (
             self._last_verified is not None
@@ -150,9 +150,9 @@ class HostFilters:
     def _set(self, filters: Mapping[int, HostFilter]) -> dict[int, OSError]:
         """Add or replace tc filters, and return the errors by ifindex.
 
-        For speed, all qdiscs are added before any filter. A new qdisc accepts its first filter only after an
-        RCU grace period (mini_qdisc_pair_swap in net/sched/sch_generic.c), and this order lets the waits
-        overlap.
+        A new qdisc accepts a filter only after an RCU grace period (mini_qdisc_pair_swap in
+        net/sched/sch_generic.c). All qdiscs are therefore created first, so that this delay is not repeated
+        for each device.
         """
         qdisc_errors = self._run({index: ingress_filter.add_qdisc(index) for index in filters})
         errors = self._run(
@@ -184,9 +184,10 @@ class HostFilters:
 
 
 def _diagnose_filters(need: NeededFilter, filters: IngressFilters) -> tuple[str, bool]:
-    """Compare a device's tc ingress filters with the filter that the device needs.
+    """Check whether a device has the correct tc ingress filter.
 
-    Return an error message (empty if correct), and whether frames can reach the host's IP stack.
+    Return an error message and a flag. The message is empty if the filter is correct. The flag is true if
+    tenant traffic can reach the host's IP stack.
     """
     name = need.link.name
     if filters.ours is need.kind:

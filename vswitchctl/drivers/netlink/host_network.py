@@ -54,7 +54,10 @@ def _kind(link: Any) -> str:
 
 
 def _linked_index(link: Any) -> int | None:
-    """Return the ifindex of a device's veth peer or parent, if both devices share a namespace."""
+    """Return the ifindex of a device's veth peer or parent device (IFLA_LINK).
+
+    Return None if the peer or parent is in another network namespace.
+    """
     return link.get("IFLA_LINK") if link.get("IFLA_LINK_NETNSID") is None else None
 
 

@@ -1,16 +1,14 @@
-"""Encode and decode our tc ingress filters, which keep frames away from an IP stack.
+"""Encode and decode the tc ingress filters that keep unwanted frames away from an IP stack.
 
-The filter is a classic BPF program in direct-action mode (tc-bpf(8)). The kernel runs it after it has given
-the frame to packet sockets, and before a bridge or the IP stack receives the frame
-(__netif_receive_skb_core in net/core/dev.c). The filter belongs to the device, so it needs no running daemon,
-and `nft flush ruleset` does not affect it.
+Each filter is a classic BPF program in direct-action mode (tc-bpf(8)). A received frame goes first to packet
+sockets, then through the filter, and then to a bridge or the IP stack (__netif_receive_skb_core in
+net/core/dev.c). The filters work without the daemon, and survive `nft flush ruleset`.
 
-The filter is attached to a `clsact` qdisc. When Open vSwitch opens a port, it deletes a qdisc of the kind
-`ingress`, but not a `clsact` qdisc (netdev_linux_set_policing in its lib/netdev-linux.c).
+The filters use a `clsact` qdisc, because Open vSwitch deletes the `ingress` qdisc of a new port
+(netdev_linux_set_policing in lib/netdev-linux.c).
 
-pyroute2 cannot encode or decode a classic program, because it defines TCA_BPF_OPS as a single integer.
-
-The file scripts/debian/libvirt-hook contains the PROGRAMS in the notation of tc(8).
+pyroute2 is not used, because it cannot encode classic BPF. The script scripts/debian/libvirt-hook contains a
+copy of the BPF programs.
 """
 
 from __future__ import annotations
@@ -48,7 +46,7 @@ ETH_P_ALL: Final = 3
 PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     HostFilter.ALL: bpf.assemble([Instruction(bpf.RETURN, TC_ACT_SHOT)]),
     # Drop frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f, which a Linux bridge delivers to the host.
-    # Link-local frames reach the host even if they contain IP (br_handle_frame in net/bridge/br_input.c).
+    # A VM could use link-local MAC addresses to send IP packets to the host (net/bridge/br_input.c).
     # Frames for 01:80:c2:00:00:00 may pass, because a bridge without STP forwards them as normal multicast.
     HostFilter.LINK_LOCAL: bpf.assemble(
         [
@@ -76,8 +74,9 @@ FILTER_EVENTS: Final = frozenset(
 class IngressFilters(NamedTuple):
     """Describes the tc ingress filters of one device.
 
-    `ours` is the filter of vswitchctl, if the device has it. `preceded` is true if another program's filter
-    runs first, and could let frames pass. `others` is true if another program has any filter on the device.
+    - `ours` is vswitchctl's filter, or None if that filter is missing.
+    - `preceded` is true if another program's filter runs before vswitchctl's filter and could bypass it.
+    - `others` is true if another program has any filter on the device.
     """
 
     ours: HostFilter | None = None
@@ -91,7 +90,7 @@ def add_qdisc(index: int) -> bytes:
 
 
 def delete_qdisc(index: int, kind: str) -> bytes:
-    """Return the request that deletes the device's ingress qdisc, if the qdisc is of this kind."""
+    """Return the netlink request that deletes a device's qdisc. `kind` is 'ingress' or 'clsact'."""
     return request(rtnl.RTM_DELQDISC, 0, _qdisc(index, kind))
 
 

@@ -24,9 +24,10 @@ from vswitchctl.drivers.syscalls import (
 )
 
 MAX_MARK_LENGTH = 512
-"""The maximum number of characters to read from a file in /run/netns to identify its creator.
+"""The maximum number of characters that are read from a file in /run/netns.
 
-vswitchctl's files contain an interface alias, which has at most 255 characters (IFALIASZ).
+vswitchctl writes an ownership tag into its files there. The tag is only slightly longer than an interface
+alias, which has at most 255 characters (IFALIASZ).
 """
 
 MNT_DETACH = 2
@@ -58,7 +59,7 @@ def prepare_netns_dir() -> None:
     """
     with contextlib.suppress(FileExistsError):
         NETNS_DIR.mkdir(parents=True)
-        NETNS_DIR.chmod(0o755)  # Other users need this directory, so the umask must not apply.
+        NETNS_DIR.chmod(0o755)  # Make /run/netns readable for all users, regardless of the umask.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         # Take the same lock as `ip netns`, so that /run/netns is not mounted twice.
@@ -115,10 +116,10 @@ def identity(name: str) -> tuple[int, int]:
 
 
 def read_mark(name: str) -> str:
-    """Read the ownership tag that vswitchctl wrote into a file in /run/netns.
+    """Read the ownership tag from a file in /run/netns, or return '' if there is no readable tag.
 
-    The tag is readable only while no namespace is mounted on the file. The result is empty if the file is
-    unreadable or was created by ip-netns(8).
+    vswitchctl writes a tag into each namespace file that it creates, whereas ip-netns(8) leaves the file
+    empty. Mounting a namespace on the file hides the tag.
     """
     try:
         with (NETNS_DIR / name).open(errors="replace") as file:
@@ -130,8 +131,8 @@ def read_mark(name: str) -> str:
 def name_namespace(name: str, mark: str) -> None:
     """Name the calling thread's network namespace by mounting it on a file in /run/netns.
 
-    The text `mark` is written into the file, so that the daemon can recognize its own file after a crash.
-    Raises FileExistsError if the name is in use.
+    `mark` is an ownership tag. It is written into the file, so that the daemon can recognize the file after a
+    crash. Raises FileExistsError if the name is in use.
     """
     path = NETNS_DIR / name
     try:
@@ -140,7 +141,7 @@ def name_namespace(name: str, mark: str) -> None:
         old_mark = read_mark(name)
         if named_namespaces().get(name) is not None or (old_mark and _host_of(old_mark) != _host_of(mark)):
             raise
-        # No namespace is mounted on the file, so the file is left over from a crash and can be reused.
+        # A file in /run/netns without a mounted namespace is left over from a crash, and can be reused.
         path.write_text(mark)
     try:
         mount("/proc/thread-self/ns/net", str(path), flags=MS_BIND)
@@ -150,7 +151,7 @@ def name_namespace(name: str, mark: str) -> None:
 
 
 def _host_of(mark: str) -> str:
-    """Return the host identifier from the text that vswitchctl writes into a file in /run/netns."""
+    """Return the last word of a namespace's ownership tag. That word identifies the host."""
     return mark.rpartition(" ")[2]
 
 
@@ -172,9 +173,9 @@ def _create_marked_file(path: Path, mark: str) -> None:
 
 
 def _open_new_file(path: Path) -> tuple[int, bool]:
-    """Create a file, and return its descriptor and whether the file already has a name.
+    """Create an anonymous file with O_TMPFILE, or a regular file if O_TMPFILE is not supported.
 
-    The file is created without a name if the file system supports O_TMPFILE.
+    Return the file descriptor, and a flag that is true for a regular file.
     """
     try:
         return os.open(path.parent, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, 0o600), False
@@ -270,6 +271,9 @@ def enable_forwarding() -> None:
 
 
 def interface_index(descriptor: int, device: str) -> int:
-    """Return the ifindex of a device in the namespace of the socket `descriptor` (netdevice(7))."""
+    """Return the ifindex of a device (see netdevice(7)).
+
+    `descriptor` must be a socket in the device's network namespace.
+    """
     reply = fcntl.ioctl(descriptor, SIOCGIFINDEX, struct.pack("16si20x", device.encode(), 0))
     return int(struct.unpack_from("16si", reply)[1])

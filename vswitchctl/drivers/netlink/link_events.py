@@ -50,11 +50,10 @@ def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
 
 
 def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
-    """Return the attributes to compare when checking whether an unmanaged device has changed.
+    """Return the attributes to watch for changes on a device that vswitchctl did not create.
 
-    The name, alias and promiscuous mode are always included. For a TAP device, the master and the up flag are
-    added. A device may carry tunnels if it is promiscuous or has an address from vswitchctl. In that case,
-    the MAC address, MTU, master and up flag are added.
+    The MAC address and the MTU are watched only if the device may carry tunnel traffic. That is assumed if
+    the device is promiscuous, or if vswitchctl has given it an IP address.
     """
     if link.kind == TAP:
         return link.name, link.alias, link.promiscuous, link.master, link.up
@@ -71,9 +70,10 @@ def _details(link: Link) -> tuple[object, ...]:
 
 
 def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
-    """Return whether an event changes an unmanaged device's addresses, MTU, master or up flag.
+    """Return whether a netlink event makes the cached settings of an unmanaged device outdated.
 
-    The driver then refreshes its cache at the next read, but does not call the `on_change` callback.
+    An example is a new MTU or IP address. The driver refreshes its cache at the next read, without notifying
+    the daemon.
     """
     if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
         before = contents.by_index.get(parse_link_header(body)[1])
@@ -96,9 +96,9 @@ def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bo
 
 
 def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
-    """Return whether an event really adds or removes a global address in the root namespace.
+    """Return whether a netlink event changes the set of the host's global IP addresses.
 
-    The kernel repeats the event for an address that it has learned from router advertisements.
+    Some events change nothing, because the kernel announces a SLAAC address repeatedly.
     """
     is_cached = address.text in contents.everyones.get(address.index, frozenset())
     return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_cached is (kind != rtnl.RTM_NEWADDR)

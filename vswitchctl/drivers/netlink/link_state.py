@@ -83,11 +83,11 @@ class UplinkDevices:
     def __init__(self, file: Path) -> None:
         self._file = file
         self._brought_up: dict[str, int] = {}
-        with suppress(OSError, ValueError, TypeError):  # Without the file, all devices count as new.
+        with suppress(OSError, ValueError, TypeError):  # Ignore a missing or corrupt state file.
             self._brought_up = dict(json.loads(file.read_text(encoding="utf-8")))
 
     def take(self, names: Collection[str]) -> None:
-        """Bring up newly added uplink devices, and save the current list of uplinks to the file."""
+        """Bring up newly added uplink devices, and save the current list of uplinks in a state file."""
         indexes = {}
         for name in names:
             with suppress(OSError):  # The device has just been deleted.

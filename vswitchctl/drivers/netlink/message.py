@@ -47,8 +47,8 @@ TC_H_INGRESS, RTM_F_FIB_MATCH, RTM_F_CLONED = 0xFFFFFFF1, 0x2000, 0x200
 UNFINISHED, DOOMED = 0x76000001, 0x76000002
 """The IDs of two Linux interface groups (IFLA_GROUP).
 
-A new device stays in the group UNFINISHED until vswitchctl has set the device's alias, so that the device is
-recognizable after a crash. Only tests use the group DOOMED.
+A new device stays in the group UNFINISHED until it is configured, so that vswitchctl can find half-configured
+devices after a crash. Only tests use the group DOOMED.
 """
 
 ANY_NSID = 0xFFFFFFFF
@@ -70,7 +70,7 @@ ATTRIBUTE = struct.Struct("=HH")
 
 
 def attribute_numbers(message: type) -> dict[str, int]:
-    """Return the number of each attribute of a pyroute2 message class, by attribute name."""
+    """Map the netlink attribute names of a pyroute2 message class to their numeric type codes."""
     return {row[0]: number for number, row in enumerate(message.nla_map)}  # type: ignore[attr-defined]
 
 
@@ -100,7 +100,7 @@ def _message(kind: int, flags: int, body: bytes) -> bytes:
 
 
 request = _message
-"""Other modules call this function to encode a netlink request from its type, flags and body."""
+"""This is the public name of the function that encodes a netlink request."""
 
 
 def mac_bytes(mac: str) -> bytes:
@@ -124,7 +124,8 @@ class VethPeer:
 def _new_link_attributes(name: str, mtu: int) -> bytes:
     """Encode the name, MTU and interface group of a new device.
 
-    The group lets vswitchctl recognize the device as its own until the device's alias is set.
+    The device starts in a reserved interface group, so that vswitchctl can find a half-configured device
+    after a crash.
     """
     return (
         LINK.pack(0, 0, 0, 0, 0)
@@ -135,9 +136,9 @@ def _new_link_attributes(name: str, mtu: int) -> bytes:
 
 
 def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
-    """Return the request that creates a veth pair with both interfaces down.
+    """Return the netlink request that creates a veth pair with both interfaces down.
 
-    The kernel replies ENOTCONN if the same request brings the peer up.
+    The kernel cannot create the peer and bring it up in a single request (ENOTCONN).
     """
     inner = _new_link_attributes(peer.name, peer.mtu)
     if peer.mac is not None:
@@ -158,9 +159,9 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 def new_bridge(name: str, mtu: int) -> bytes:
     """Return the request that creates a Linux bridge with STP and multicast snooping disabled.
 
-    The bridge is created down and with a deliberately wrong MTU, which the caller must then correct. The
-    kernel adjusts a bridge's MTU automatically until the MTU has been changed explicitly
-    (br_mtu_auto_adjust).
+    The kernel keeps adjusting a bridge's MTU until the MTU is changed explicitly (br_mtu_auto_adjust). To
+    force that change, the bridge starts with an MTU that is off by one. The caller must set the correct MTU
+    and bring the bridge up.
     """
     return _message(
         rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new_link_attributes(name, mtu ^ 1) + _PLAIN_BRIDGE
@@ -256,11 +257,11 @@ def delete_group(group: int) -> bytes:
 
 
 def address(index: int, text: str, *, add: bool, routed: bool = True) -> bytes:
-    """Return the request that adds or deletes an IP address.
+    """Return the netlink request that adds or deletes an IP address.
 
-    An added address is marked with the protocol number of vswitchctl, even if the address already exists.
-    IPv6 addresses skip duplicate address detection (DAD). If `routed` is true, the kernel adds the connected
-    route of the subnet.
+    The attribute IFA_PROTO tags the address as added by vswitchctl, even if the address already exists. IPv6
+    duplicate address detection is skipped. If `routed` is true, the kernel adds a connected route for the
+    subnet.
     """
     interface = ip_interface(text)
     family = socket.AF_INET if interface.version == 4 else socket.AF_INET6
@@ -307,9 +308,9 @@ def delete_advertised_default_route() -> bytes:
 
 
 def new_nsid(descriptor: int) -> bytes:
-    """Return the request that assigns an ID (nsid) to a namespace.
+    """Return the netlink request that assigns an ID (nsid) to a network namespace.
 
-    The ID is valid in the namespace from which the request is sent.
+    Namespace IDs are not global. Only the sender's own namespace can use the new ID.
     """
     body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)
     return _message(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))

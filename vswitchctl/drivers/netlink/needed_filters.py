@@ -17,7 +17,7 @@ from vswitchctl.model.state.host_protection import ForeignDevices, HostFilter
 from vswitchctl.model.state.resources import Owner
 
 KERNEL_DATAPATH: Final = "openvswitch"
-"""This is the link kind of the device `ovs-system`, the master of every port of the kernel datapath."""
+"""The link kind of `ovs-system`. That device represents the kernel datapath of Open vSwitch."""
 
 
 class NeededFilter(NamedTuple):
@@ -61,26 +61,26 @@ def needed_filters(
 
 
 def is_host_port(owner: Owner) -> bool:
-    """Return whether a veth pair connects the host to a bridge (uplink option `shared_with_host`).
+    """Return whether a veth pair connects the host's own IP stack to a bridge.
 
-    The host's veth pairs are recognizable because they belong to a node of the topology. All remaining veth
-    pairs belong to links or networks.
+    The uplink option `shared_with_host` creates these pairs. They are the only veth pairs whose ownership tag
+    names a topology node instead of a link or network.
     """
     return owner.entity.startswith("nodes/")
 
 
 def is_kernel_port(root: Contents, link: Link) -> bool:
-    """Return whether a device is a port of the kernel datapath.
+    """Return whether a device is a port of the Open vSwitch kernel datapath.
 
-    The kernel datapath consumes every frame of its ports, so such a port needs no filter. A filter would run
-    before Open vSwitch, and would drop the endpoint's traffic.
+    Frames from these ports never reach the host's IP stack, so no tc filter is needed. A filter would even
+    drop the frames before Open vSwitch receives them.
     """
     master = root.by_index.get(link.master)
     return master is not None and master.kind == KERNEL_DATAPATH
 
 
 def _is_used_by_host(root: Contents, link: Link) -> bool:
-    """Return whether a device has an IP address or a master, or carries a device such as a VLAN device."""
+    """Return whether a device has an IP address, a master, or an upper device such as a VLAN."""
     return bool(root.everyones.get(link.index) or link.master) or any(
         upper.kind in UPPER_DEVICE_KINDS and upper.peer == link.index and upper.peer_nsid is None
         for upper in root.by_index.values()
@@ -108,8 +108,8 @@ def _tap_need(
     owner, bridge = link.marked, _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
         return NeededFilter(link, owner, None)
-    # When libvirtd starts, it may put a TAP device back into a Linux bridge.
-    # The device group PLUGGED shows that a TAP device still belongs to Open vSwitch, whatever its bridge.
+    # When libvirtd starts, it may move a TAP device from Open vSwitch to a Linux bridge.
+    # The interface group PLUGGED identifies the TAP devices that should be attached to Open vSwitch.
     if owner is not None and (bridge is None or link.group == PLUGGED):
         return NeededFilter(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)

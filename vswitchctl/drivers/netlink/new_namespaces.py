@@ -1,10 +1,10 @@
 """Create network namespaces in a background thread, before they are needed.
 
-Creating a namespace takes as long as configuring and naming it. Python releases its global interpreter lock
-during the creation, so one thread can create namespaces while another thread configures them.
+Creation takes about half of the time that is needed to set up a namespace. Python releases its global
+interpreter lock meanwhile, so a second thread can configure namespaces in parallel.
 
-The kernel deletes an unnamed namespace when its last file descriptor is closed, so a crash leaks no
-namespaces.
+A crash leaks no namespaces, because the kernel deletes an unnamed namespace when its last file descriptor is
+closed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ MAX_PREPARED_NAMESPACES = 16
 
 
 class NewNamespaces:
-    """Supplies up to `count` new network namespaces to a single thread. The caller must call `close`."""
+    """Creates up to `count` network namespaces in the background.
+
+    The class is not thread-safe. The caller must call `close`.
+    """
 
     def __init__(self, count: int) -> None:
         self._thread = ThreadPoolExecutor(1, "new-namespaces")

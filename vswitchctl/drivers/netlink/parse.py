@@ -130,10 +130,10 @@ class Link:
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
-        """Return the topology object that a TAP device belongs to, and the device's original bridge.
+        """Return the two values that vswitchctl has saved in a TAP device's interface alias, or None.
 
-        vswitchctl stores both values in the interface alias. The bridge is '' if the device was not in a
-        Linux bridge. Return None if vswitchctl has not set the alias.
+        The first value is the topology object that uses the device. The second value describes the Linux
+        bridge to which libvirt had attached the device, and is '' if there was no bridge.
         """
         alias, _, former = self.alias.partition(" ")
         owner = parse_alias(alias) if self.kind == TAP else None
@@ -149,7 +149,7 @@ class Link:
 
     @property
     def unfinished(self) -> bool:
-        """Return whether the daemon created this device but crashed before setting the device's alias."""
+        """Return whether the daemon created this device but crashed before configuring it."""
         return self.group == UNFINISHED and not self.alias and self.kind in CREATED_KINDS
 
 
@@ -233,9 +233,9 @@ def _format_address(packed: bytes) -> str:
 def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
     """Yield the IP addresses that vswitchctl added, given a dump of a namespace's addresses.
 
-    Linux 5.18 and later record which protocol added an address (IFA_PROTO), and always report that attribute
-    on the loopback device. If the dump has no IFA_PROTO at all, the kernel is older, and every global address
-    is attributed to vswitchctl.
+    vswitchctl tags its addresses with the attribute IFA_PROTO. Linux before 5.18 lacks that attribute, so on
+    those kernels all global addresses are yielded. A newer kernel is recognizable because it always reports
+    IFA_PROTO on the loopback device.
     """
     addresses = [parse_address(body) for body in bodies]
     has_protocols = any(address.protocol is not None for address in addresses)

@@ -16,12 +16,11 @@ from vswitchctl.model.state.resources import ROOT, VethEnd, VethSpec
 
 @dataclass(slots=True)
 class Placement:
-    """A plan for reusing or deleting existing devices when bridges and veth pairs are configured.
+    """A plan that says which existing Linux bridges and veth pairs to reuse or delete.
 
-    - `bridges` identifies the changes that can reuse a Linux bridge, by Python's `id(change)`.
-    - `pairs` has the reusable veth pairs as (interface a, interface b), keyed by `id(change)`.
-    - `doomed` has the devices to delete, each with the change that requires the deletion.
-    - `refused` has the changes that cannot be applied, each with an error message.
+    - `bridges` and `pairs` identify the reusable devices. Their key is the `id()` of a requested change.
+    - `doomed` lists the devices to delete.
+    - `refused` lists the requested changes that cannot be applied, each with an error message.
     """
 
     bridges: set[int] = field(default_factory=set)
@@ -38,7 +37,7 @@ def plan_placement(host: HostNamespaces, bridges: Sequence[Change], veths: Seque
     owned = ends_by_owner(host.contents)
     for change in veths:
         _place_pair(host, change, owned, placement)
-    # A veth pair cannot be reused if one of its interfaces must be deleted to free its name.
+    # Do not reuse a veth pair if either interface will be deleted because of a name conflict.
     placement.pairs = {
         change_id: pair
         for change_id, pair in placement.pairs.items()
@@ -95,8 +94,8 @@ def _find_reusable_pair(
 ) -> tuple[LocatedLink, LocatedLink] | None:
     """Return the two interfaces of an existing veth pair if the pair can be reused, or else None.
 
-    Both interfaces must have the desired name and namespace. The alias of at least one interface must show
-    that vswitchctl created the interface for this pair.
+    Both interfaces must have the desired name and namespace. At least one interface must carry the expected
+    ownership tag in its alias.
     """
     a, b = _find_existing_device(host, spec.a), _find_existing_device(host, spec.b)
     if a is None or b is None or not are_peers(a, b, host.contents):

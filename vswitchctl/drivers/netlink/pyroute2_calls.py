@@ -1,10 +1,8 @@
 """Use pyroute2 for infrequent netlink requests.
 
-`call_iproute` sends a standalone request on pyroute2's own socket.
-
-`encode_request` and `decode_reply` only convert messages, for use with the driver's netlink sockets
-(`Channel`). Use those sockets if a request must run in a particular namespace or in order within a batch.
-Unlike pyroute2, `Channel` also retries an interrupted dump.
+For a simple request, use `call_iproute`. If a request belongs to a batch or to a particular namespace, encode
+it with `encode_request` and send it through the driver's netlink connection (`Channel`). Unlike pyroute2,
+that connection retries interrupted dumps.
 """
 
 from __future__ import annotations
@@ -24,11 +22,13 @@ Result = TypeVar("Result")
 
 
 def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
-    """Call `action` with an IPRoute in the calling thread's network namespace. Raises OSError.
+    """Call `action` with a pyroute2 IPRoute socket in the current network namespace.
 
-    The action must read its dumps to the end before it returns. The action runs in a new thread, because
-    IPRoute fails in a thread that already runs an event loop. For another namespace, use `run_in_namespace`,
-    because the option `netns` of IPRoute forks the process.
+    The action runs in a new thread, because IPRoute fails inside a running event loop. The action must read
+    all replies before it returns. Raises OSError.
+
+    To reach another namespace, use `run_in_namespace`. Avoid IPRoute's option `netns`, which forks the
+    process.
     """
 
     def run() -> Result:
@@ -67,7 +67,7 @@ def encode_request(
 
 def nested(**attributes: Any) -> dict[str, Any]:
     """Build a nested netlink attribute for pyroute2 from the keyword arguments."""
-    # pyroute2 omits NLA_F_NESTED, but without the flag the kernel reads IFLA_PROTINFO as a port's STP state.
+    # Set NLA_F_NESTED explicitly, because pyroute2 omits it and the kernel would misread IFLA_PROTINFO.
     return {
         "attrs": [
             (name, value, NLA_F_NESTED if isinstance(value, dict) and "attrs" in value else 0)

@@ -55,10 +55,10 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
         for address in map(parse_address, address_dump)
         if is_root and address.scope == RT_SCOPE_UNIVERSE
     ]
-    # Linux before 5.18 does not report which protocol added an address.
-    # Without the protocol, no address on the host's own devices is attributed to vswitchctl.
+    # vswitchctl recognizes the IP addresses that it added by the attribute IFA_PROTO.
+    # Linux before 5.18 lacks IFA_PROTO, so vswitchctl treats all of the host's addresses as unmanaged there.
     own_addresses = _by_index(address for address in global_addresses if address.protocol == ROUTE_PROTOCOL)
-    # A host may have a huge routing table, so read it only if vswitchctl has added an address to the host.
+    # The host's routing table may be huge, so read it only if vswitchctl manages one of the host's addresses.
     routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if own_addresses or not is_root else ())
     return Contents(
         links={link.name: link for link in by_index.values()},
@@ -82,10 +82,10 @@ def _by_index(addresses: Iterable[Address]) -> dict[int, frozenset[str]]:
 
 
 def read_taps(channel: Channel, before: Contents, indexes: Iterable[int]) -> Contents | None:
-    """Read the given TAP devices again, and return an updated copy of the root namespace's cache.
+    """Read the given TAP devices from the kernel, and return an updated copy of the cache.
 
-    A full reload is unnecessary, because the driver tracks no addresses or peers for TAP devices. Return None
-    if any given ifindex refers to a non-TAP device, either in the cache or in the kernel.
+    Return None if an ifindex belongs, or used to belong, to a non-TAP device. The caller must then reload the
+    whole namespace, including its IP addresses.
     """
     by_index = dict(before.by_index)
     for index in indexes:
@@ -130,7 +130,7 @@ class LocatedLink:
 
 
 def ends_by_owner(contents: Mapping[str, Contents]) -> dict[str, list[LocatedLink]]:
-    """Group vswitchctl's veth interfaces by the topology object, such as a link, that they serve.
+    """Group vswitchctl's veth interfaces by the topology object that they belong to, such as a link.
 
     Each group is sorted by namespace and interface name.
     """
@@ -160,9 +160,9 @@ def are_peers(a: LocatedLink, b: LocatedLink, contents: Mapping[str, Contents]) 
 
 
 def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents]) -> Iterator[LocatedLink]:
-    """Yield the peers of the given veth interfaces if the peers lack vswitchctl's interface alias.
+    """Yield each veth peer in the root namespace that has lost vswitchctl's ownership tag.
 
-    Only peers in the root namespace are considered.
+    Only the peers of the given interfaces are checked.
     """
     for end in ends:
         link = contents[ROOT].by_index.get(end.link.peer)
@@ -174,9 +174,9 @@ def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents
 class VethPairs:
     """Holds the veth pairs that vswitchctl manages.
 
-    - `whole` has the intact pairs, keyed by the topology object (such as a link) that each pair serves.
-    - `broken` has the damaged pairs, keyed in the same way.
-    - `ends` has the topology object of each interface that has lost its alias, keyed by interface name.
+    - `whole` has the intact pairs, keyed by topology object (for example a link).
+    - `broken` has the damaged pairs, keyed by topology object.
+    - `ends` lists the veth interfaces whose ownership tag (the interface alias) is missing.
     """
 
     whole: dict[str, VethSpec]
@@ -195,7 +195,7 @@ def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
             veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
             veth_pairs.broken[key] = specs
-            # If a veth interface has lost its alias, the peer's alias shows that vswitchctl created it.
+            # A veth interface without an ownership tag still belongs to vswitchctl if its peer has the tag.
             veth_pairs.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
     return veth_pairs
 
@@ -214,8 +214,8 @@ class Assembler:
     ) -> ObservedNetlink:
         """Combine the devices, addresses and routes of all namespaces into one snapshot of the host.
 
-        `names` lists the files in /run/netns that `contents` does not cover. Another program's namespace maps
-        to None. A file left over from a crash maps to the topology object for which the file was created.
+        The argument `names` lists the files in /run/netns that belong to other programs or are left over from
+        a crash.
         """
         inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
         if self._known is None or self._known[0] != inputs:
@@ -237,8 +237,8 @@ def _assemble(
     for name, bridge in taps.items():
         mark = root.links[name].tap_mark
         if mark is not None:
-            # The device group PLUGGED isolates a TAP device from Linux bridges.
-            # A TAP device must be either in the group PLUGGED or in a Linux bridge, but not in both.
+            # An nftables rule isolates the TAP devices in the interface group PLUGGED from Linux bridges.
+            # A managed TAP device must be in the interface group PLUGGED, unless it is in a Linux bridge.
             has_correct_group = (root.links[name].group == PLUGGED) is not bool(bridge)
             state.taps[name] = TapSpec(*mark, master=bridge, up=root.links[name].up and has_correct_group)
     state.host_ports.update(_host_ports(root))
@@ -261,9 +261,9 @@ def _assemble(
 
 
 def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
-    """Yield each uplink NIC that the host also uses, with the veth interface for the host's traffic.
+    """Yield each NIC that the host shares with a bridge.
 
-    The veth interface is recognized by its name and its alias.
+    Each NIC is paired with the veth interface that connects the host to that bridge.
     """
     ports = {name: link.owner for name, link in root.links.items() if link.kind == "veth" and link.owner}
     for name, link in root.links.items() if ports else ():
@@ -294,10 +294,9 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
 
 
 def _peers(root: Contents) -> Mapping[int, set[str]]:
-    """Map the ifindex of each veth interface in the root namespace to the name of its peer.
+    """Return the names of each host device's veth peers, keyed by the device's ifindex.
 
-    If a veth interface is a port of a Linux bridge, the bridge's ifindex is the key instead. A bridge can
-    therefore have several peers.
+    The peers of a Linux bridge's ports are listed under the bridge itself.
     """
     peer_names = defaultdict[int, set[str]](set)
     for link in root.links.values():

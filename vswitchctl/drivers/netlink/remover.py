@@ -44,7 +44,7 @@ class Remover(Work):
             yield LocatedLink(ROOT, link)
 
     def _tun(self, change: Change) -> Iterator[LocatedLink]:
-        """Yield the TUN device that the change deletes.
+        """Yield the TUN device to delete, if it still exists and belongs to vswitchctl.
 
         Deleting the device's namespace is not enough, because a process may keep the namespace alive.
         """
@@ -55,9 +55,9 @@ class Remover(Work):
     def _links(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
         """Return the interfaces that must be deleted to remove a veth pair.
 
-        Deleting one interface removes an intact pair. An interface is skipped if its namespace is about to be
-        deleted. The interface's peer in a surviving namespace is still returned, because a running process
-        can keep a deleted namespace alive.
+        For an intact pair, one interface is enough. Only interfaces in namespaces that will remain are
+        chosen. Deleting a namespace does not reliably remove a pair, because a process can keep the namespace
+        alive.
         """
         staying = [end for end in ends if end.namespace not in self._dropping]
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)

@@ -25,7 +25,7 @@ The range is far from the small group numbers that operators use.
 class Batch:
     """Collects netlink requests that are sent to one network namespace together.
 
-    Each request is stored with its configuration change, so that an error is reported for the right change.
+    For error reports, the batch remembers which configuration change caused each request.
     """
 
     changes: list[Change] = field(default_factory=list)
@@ -80,7 +80,7 @@ class Work:
                 self.fail(change, say(change, error) if say else refused(change, error, part))
 
     def unfinished(self) -> Iterator[LocatedLink]:
-        """Yield the half-configured devices that remain if the daemon crashes before setting an alias."""
+        """Yield the half-configured devices that a crash of the daemon has left behind."""
         for namespace, contents in self.host.contents.items():
             for link in contents.links.values():
                 if link.unfinished:

@@ -1,8 +1,8 @@
 """Move the TAP devices of VMs out of the Linux bridges where libvirt put them, and back again.
 
-libvirt creates and deletes the TAP devices. Before moving a device, vswitchctl writes an ownership tag and
-the name of the original bridge into the device's alias (ifalias). vswitchctl clears the alias only after
-moving the device back. If the device is deleted, the alias disappears with it.
+Before moving a device, vswitchctl saves an ownership tag and the bridge's name in the device's interface
+alias. vswitchctl clears the alias after moving the device back. Only libvirt creates and deletes the TAP
+devices.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ def alias(spec: TapSpec) -> str:
 
 
 def plug_taps(work: Work, changes: Sequence[Change]) -> None:
-    """Remove each TAP device from its original Linux bridge, and bring the device up.
+    """Remove each TAP device from the Linux bridge where libvirt put it, and bring the device up.
 
-    The device's alias is set first, to record that vswitchctl manages the device. If the desired state
-    specifies a Linux bridge, the device joins that bridge. A device that no longer exists is skipped.
+    The device is first tagged as managed by vswitchctl. If the desired state specifies a Linux bridge, the
+    device joins that bridge. Missing devices are skipped.
     """
     batch = Batch()
     if any(not change.desired.master for change in changes):
@@ -71,11 +71,10 @@ def plug_taps(work: Work, changes: Sequence[Change]) -> None:
 
 
 def restore_taps(work: Work, changes: Sequence[Change]) -> None:
-    """Move each TAP device back into its original Linux bridge, if the bridge still exists.
+    """Move each TAP device back into the Linux bridge where libvirt had put it, if that bridge exists.
 
-    The device's alias names the original bridge. The alias is cleared only on success, so a failed move is
-    retried. The kernel refuses the move while the device is still a port of the Open vSwitch datapath
-    (do_set_master in net/core/rtnetlink.c).
+    The move fails while the device is still an Open vSwitch port (do_set_master in net/core/rtnetlink.c). To
+    allow a retry, the bridge's name stays saved in the device's interface alias until the move succeeds.
     """
     batch, marked = Batch(), list[Change]()
     for change in changes:
@@ -102,16 +101,16 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     returned = {change.key for change in changes}
     remaining = (link for name, link in work.host.contents[ROOT].links.items() if name not in returned)
     if not any(link.group == PLUGGED for link in remaining):
-        with suppress(OSError):  # The kernel may not support nftables for bridges.
+        with suppress(OSError):  # Some kernels do not support nftables for bridges.
             unguard()
     work.done(len(changes))
 
 
 def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
-    """Add the ingress filter to each TAP device before the device leaves a Linux bridge or comes up.
+    """Add a tc ingress filter to each TAP device before the device leaves a Linux bridge or comes up.
 
-    A device that is already up and in no bridge gets its filter later in the reconcile pass. By then, the
-    daemon knows whether the device has become a port of the kernel datapath, which needs no filter.
+    The filter keeps VM traffic away from the host's IP stack. Devices that are already up and in no bridge
+    are handled later. They may be about to join the Open vSwitch kernel datapath, where no filter is needed.
     """
     root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
     for change in changes:
@@ -119,7 +118,7 @@ def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
         if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
             continue
         if change.desired.master in root.links and root.links[change.desired.master].owner is None:
-            continue  # A device that joins another program's bridge gets no filter here.
+            continue  # Skip the tc filter if the TAP device joins a bridge that vswitchctl did not create.
         if change.desired.master:
             filters[link.index] = HostFilter.LINK_LOCAL
         elif link.master or not link.up:

@@ -21,8 +21,8 @@ from vswitchctl.model.state.resources import TunSpec
 def must_recreate(observed: TunSpec, wanted: TunSpec) -> bool:
     """Return whether a TUN device must be deleted and created again.
 
-    Recreation is necessary if the name changes, or if the device must no longer belong to a user. The kernel
-    cannot clear the user ID of an existing TUN device.
+    That is necessary to rename the device, or to remove its owner UID. The kernel cannot remove the owner UID
+    from an existing TUN device.
     """
     return observed.name != wanted.name or (observed.user is not None and wanted.user is None)
 

@@ -1,12 +1,11 @@
-"""Set the address of a host's tunnel endpoint (VTEP) on the underlay device and underlay bridge.
+"""Configure the IP address of the host's tunnel endpoint (VTEP).
 
-The underlay device belongs to the host, so an existing address is left unchanged. A missing address is added
-and tagged with vswitchctl's protocol number (IFA_PROTO).
+If the NIC that carries the tunnels lacks the address, vswitchctl adds the address and tags it with IFA_PROTO.
+An existing address is left unchanged.
 
-Only the userspace datapath of Open vSwitch needs the underlay bridge. That datapath reads the addresses of
-its bridges from the kernel. The bridge's kernel device only holds the address, so the device stays down, gets
-no routes and is deleted with the bridge. The device's entries in the local routing table are deleted too (see
-`drivers/processes/tunnel_routes.py`).
+With the userspace datapath, the NIC's Open vSwitch bridge needs the address too, because the datapath reads
+its addresses from the kernel. The bridge's Linux interface exists only to hold the address. It stays down and
+has no routes, not even in the local table (see `drivers/processes/tunnel_routes.py`).
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ detection (addrconf_dad_work in net/ipv6/addrconf.c).
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
     """Give each underlay device its desired addresses and routes."""
     batch, root = Batch(), work.host.contents[ROOT]
-    # This dictionary holds the ifindex and the previous addresses of each underlay bridge.
+    # Remember the ifindex of each underlay bridge, and the IP addresses that it had before this update.
     bridges: dict[object, tuple[int, frozenset[str]]] = {}
     for change in changes:
         spec: UnderlaySpec = change.desired
@@ -116,11 +115,11 @@ def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
 def _set_routes(
     change: Change, present: frozenset[RouteSpec], wanted: frozenset[RouteSpec], batch: Batch
 ) -> None:
-    """Add requests to `batch` that delete the stale routes and add the missing routes.
+    """Add netlink requests to `batch` that delete stale routes and add missing routes.
 
-    Only routes with vswitchctl's protocol number are deleted. Before a route is added, any leftover copy is
-    deleted. A copy can remain unnoticed, because a route survives when the host's address in the gateway's
-    subnet is deleted.
+    Only vswitchctl's own routes are deleted. As a precaution, each missing route is deleted before it is
+    added. The kernel may still have that route, because a route can outlive the host's address in the
+    gateway's subnet.
     """
     for route in sorted(present ^ wanted, key=str):
         name = f"route {route.to} via {route.via}"

@@ -1,8 +1,9 @@
 """Create and change namespaces, bridges, veth pairs and routes with pipelined netlink requests.
 
-vswitchctl changes only its own objects, which it recognizes by a tag in the interface alias. New objects are
-recognizable from the start. A namespace's loopback device is tagged before the namespace gets a name. A new
-device stays in a reserved interface group (UNFINISHED) until its alias is set.
+vswitchctl changes only its own objects, which it recognizes by a tag in the interface alias. Two rules keep
+new objects recognizable after a crash:
+- A namespace gets its name only after its loopback device has been tagged.
+- A new device stays in a reserved interface group until it has been tagged.
 """
 
 from __future__ import annotations
@@ -42,7 +43,8 @@ MAX_ALIAS_BYTES = 255
 """An interface alias has at most this many bytes (IFALIASZ in linux/if.h, minus the final NUL)."""
 
 NO_IPV6_ERRNOS = frozenset({errno.EAFNOSUPPORT, errno.EOPNOTSUPP})
-"""A kernel without IPv6 reports these harmless errors when link-local addresses are turned off."""
+"""A request to disable IPv6 link-local addresses fails with these harmless errors if the kernel lacks IPv6.
+"""
 
 
 class Writer(Work):
@@ -56,7 +58,7 @@ class Writer(Work):
                 self.done(1)
             else:
                 by_kind[change.kind].append(change)
-        # Skip the other steps if only TAP devices change, because a starting VM is waiting for its network.
+        # Take a fast path if only TAP devices change, because a starting VM is waiting for its network.
         if by_kind.keys() <= {Kind.TAP}:
             tap_plugging.plug_taps(self, by_kind[Kind.TAP])
             return
@@ -92,7 +94,7 @@ class Writer(Work):
             self._wanted_routes[str(change.key)] = (change, change.desired.routes)
 
     def _make_namespaces(self, changes: Sequence[Change]) -> None:
-        """Create the namespaces that the changes describe.
+        """Create the requested network namespaces.
 
         Call this method in a separate thread, because setns(2) moves the calling thread into each namespace.
         """
@@ -110,8 +112,8 @@ class Writer(Work):
     def _adopt(self, descriptor: int, name: str, spec: NamespaceSpec) -> Channel:
         """Enter a new network namespace, tag it as managed by vswitchctl, and give it a name.
 
-        Return a netlink connection to the namespace. The connection is not subscribed to events yet, because
-        the first events would only report the driver's own changes. Raises OSError.
+        Return a netlink connection to the namespace. The driver subscribes to events later, so that it is not
+        notified of its own setup work. Raises OSError.
         """
         with ExitStack() as opened, ExitStack() as unfinished:
             opened.callback(os.close, descriptor)
@@ -138,7 +140,7 @@ class Writer(Work):
         placement = plan_placement(self.host, bridges, veths)
         reused = {end for pair in placement.pairs.values() for end in pair}
         for unmarked in self.unfinished():
-            # Delete a device that a crash left half-configured, unless it belongs to a reused veth pair.
+            # Delete each device that a crash left half-configured, unless the device can be reused.
             if unmarked not in reused:
                 placement.doomed.setdefault(unmarked, None)
         for change, reason in placement.refused:
@@ -165,9 +167,9 @@ class Writer(Work):
         self.done(len(changes))
 
     def _bridges_there(self, changes: Sequence[Change]) -> None:
-        """Record the Linux bridges that veth interfaces may join.
+        """Remember which Linux bridges are ready, so that veth interfaces can be attached to them later.
 
-        A bridge is omitted if it could not be created or updated.
+        A bridge is not ready if it could not be created or updated.
         """
         links = self.host.contents[ROOT].links.values()
         existing = {link.name for link in links if link.kind == "bridge"}
@@ -182,7 +184,7 @@ class Writer(Work):
         for change in self.good(ready):
             for end in _ends(change):
                 self._set_end(change, end, batches[end.namespace])
-        # Configure the root namespace first, so that the veth peers have a carrier as soon as they come up.
+        # Bring up the host side of each veth pair first, so that the namespace side has a carrier at once.
         for namespace in sorted(batches):
             self.send(namespace, batches[namespace])
         for change in self.good(ready):
@@ -191,10 +193,10 @@ class Writer(Work):
         self.done(len(changes))
 
     def _end_filters(self, changes: Sequence[Change]) -> Iterator[tuple[str, HostFilter]]:
-        """Yield the name and the ingress filter of each veth interface that needs a filter.
+        """Yield each host-side veth interface that needs a tc ingress filter, together with the filter.
 
-        Only interfaces in the root namespace are filtered. An interface that will join the kernel datapath
-        needs the filter until it has joined.
+        The filters keep tenant traffic away from the host's IP stack. An interface needs no filter once it
+        has joined the Open vSwitch kernel datapath.
         """
         root = self.host.contents[ROOT]
         for change in self.good(changes):
@@ -210,7 +212,7 @@ class Writer(Work):
         """Install the tc ingress filters that protect the host's IP stack, before new devices come up."""
         by_index = {}
         for name, kind in filters.items():
-            with suppress(OSError):  # If the device is gone, the next request for it reports that.
+            with suppress(OSError):  # Skip a missing device, because configuring it will report the error.
                 by_index[self.host.channels[ROOT].index(name)] = kind
         self.filters.prepare(by_index)
 
@@ -338,13 +340,13 @@ class Writer(Work):
             for spec in sorted(current_routes - wanted, key=_route_order, reverse=True):
                 batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _describe_route(spec))
             # A gateway outside the subnet needs an on-link route.
-            # If an on-link route is needed, replace any matching routes that an operator added manually.
+            # With an on-link gateway, new routes overwrite manually added routes to the same destinations.
             has_on_link_route = any(not spec.via for spec in wanted)
             devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
             for spec in sorted(wanted - current_routes, key=_route_order):
                 if spec.to == "::/0":
                     # Delete the default routes that the devices have learned from router advertisements.
-                    # A learned default route with the same metric as the new route would cause EEXIST.
+                    # Adding a default route fails with EEXIST if an advertised route has the same metric.
                     for _ in self._devices(namespace):
                         batch.add(
                             change,

@@ -17,15 +17,14 @@ Requests for known neighbours and for unknown neighbours are counted separately.
 """
 
 Budget = tuple[str, bytes, int]
-"""The key under which ARP requests are counted for the rate limit.
+"""The key of an ARP rate limit counter: (bridge, tenant, whether the neighbour is known).
 
-The key consists of the bridge, the tenant, and whether the neighbour is already known. A scan of unknown
-addresses therefore cannot delay the refresh of a known neighbour.
+Known neighbours have a separate counter, so that a subnet scan cannot delay the refresh of their ARP entries.
 """
 
 
 class ArpLimit:
-    """A rate limiter that remembers the ARP requests of the last interval. The class is not thread-safe."""
+    """Limits the number of ARP requests per second. The class is not thread-safe."""
 
     def __init__(self) -> None:
         self._sent = OrderedDict[tuple[Budget, int, int], float]()

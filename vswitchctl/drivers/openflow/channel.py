@@ -61,10 +61,10 @@ REPLY_TIMEOUT = scaled(30.0)
 class Limits(NamedTuple):
     """Limits that protect the daemon from a switch that replies too slowly or sends too much.
 
-    - `turn` is the number of seconds that a query waits for a busy session, or -1 for no limit.
-    - `silence` is the number of seconds that a query waits for the switch's next message.
-    - `whole` is the number of seconds that all replies to a request may take, or 0 for no limit.
-    - `octets` is the maximum size in bytes of all replies to a request, or 0 for no limit.
+    - `turn` is the timeout in seconds for a busy OpenFlow session to become free (-1: no limit).
+    - `silence` is the timeout in seconds for the switch's next message.
+    - `whole` is the timeout in seconds for a complete reply (0: no limit).
+    - `octets` is the maximum size in bytes of a complete reply (0: no limit).
     """
 
     turn: float = -1
@@ -122,8 +122,7 @@ class Channel:
         """Enable packet-ins for this session, and install the meter that limits their rate."""
         xids = self.reserve(4)
         self._limit_xids = (xids[0], xids[1])
-        # The meter may already exist, so send both an add and a modify request.
-        # An error in reply to the request that adds the meter is ignored.
+        # The packet-in meter may already exist, so add it, ignore any error, and then modify it.
         add_meter, modify_meter = limit(xids[0], modify=False), limit(xids[1], modify=True)
         self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
 
@@ -237,10 +236,10 @@ class Channel:
                 self._on_port(self.bridge, *port)
 
     def _handle_unawaited_error(self, xid: int) -> bool:
-        """Handle an OpenFlow error that was caused by a packet-out or by the packet-in meter.
+        """Handle the switch's refusal of a packet-out, or of the meter that rate-limits packet-ins.
 
-        The daemon does not wait for replies to these two kinds of request, so their errors are at most
-        logged. Return False if the transaction ID `xid` belongs to a different kind of request.
+        No caller waits for these requests, so no exception is raised. Return False if the transaction ID
+        `xid` belongs to a different kind of request.
         """
         if xid == PACKET_OUT_XID:
             LOG.debug(
