@@ -67,7 +67,10 @@ class DeletedFlowCounts:
 
 
 def _read(file: Path) -> dict[str, Counts]:
-    """Read the stored counters. Return an empty mapping if the file is missing or damaged."""
+    """Load the counters of deleted flows from a file.
+
+    The result is empty if the file is missing or damaged.
+    """
     try:
         stored = json.loads(file.read_text(encoding="utf-8"))
         return {

@@ -62,16 +62,16 @@ T = TypeVar("T")
 class OpenFlowDriver:
     """Manages the flows, meters and packets of the bridges of one Open vSwitch.
 
-    The driver reports events through four callbacks, which must do no I/O. Each bridge's OpenFlow session has
-    its own thread for these callbacks, so they may run concurrently.
+    Four callbacks report events. They must do no I/O. They may run concurrently, because each bridge has its
+    own thread.
 
-    - `on_change(bridge)` reports that another program changed flows, or that the session began or ended.
-    - `on_session(bridge, connected)` reports that the session began or ended.
-    - `on_port(bridge, port, up)` reports whether a modified port is up.
-    - `on_ports(bridge)` reports that a port was added or deleted.
+    - `on_change` runs when another program changes flows, or an OpenFlow session opens or closes.
+    - `on_session` runs when an OpenFlow session opens or closes.
+    - `on_port` runs when a port changes, for example when its link goes down.
+    - `on_ports` runs when a port is added or deleted.
 
-    A separate thread calls `on_packet(packet)` for each packet-in that vswitchctl's flows generate. That
-    callback returns the frames to send in reply. Without `on_packet`, packet-ins are disabled.
+    To enable packet-ins, pass the callback `on_packet`. It runs in a separate thread, and returns the frames
+    to send in reply.
     """
 
     def __init__(
@@ -85,11 +85,13 @@ class OpenFlowDriver:
         on_ports: Callable[[str], None] = lambda bridge: None,
         former: Path | None = None,
     ) -> None:
-        """Create the driver without connecting to any bridge.
+        """Create the OpenFlow driver without connecting to any bridge.
 
-        - `doors` says how to reach the switch. For a local switch, pass its socket directory or a function
-          that returns the directory. For a remote switch, pass a `Transports` object.
-        - `former` is the file that preserves the counters of deleted flows across restarts.
+        The argument `doors` locates the switch. Pass the socket directory of a local switch, or a
+        `Transports` object for a remote switch.
+
+        The argument `former` is a file path. The driver saves the counters of deleted flows there, so that
+        they survive a restart.
         """
         if isinstance(doors, Path):
             self._transports: Transports = LocalTransports(lambda: doors)
@@ -111,7 +113,7 @@ class OpenFlowDriver:
         self._sessions = Sessions(self._transports, self)
 
     def keep(self, bridges: Collection[str]) -> None:
-        """Open permanent OpenFlow sessions with these bridges. Later `connect` calls leave them open."""
+        """Open OpenFlow sessions with these bridges, and keep the sessions open permanently."""
         self._permanent_bridges = frozenset(bridges)
         self.connect(())
 
@@ -132,10 +134,7 @@ class OpenFlowDriver:
             return bridge in self._channels
 
     def reach(self, bridge: str) -> None:
-        """Wait until the bridge has an OpenFlow session, or raise Unreachable after a timeout.
-
-        Once the session is open, the callback `on_change` reports when other programs change flows.
-        """
+        """Wait until the bridge has an OpenFlow session, or raise Unreachable after a timeout."""
         with self._channel(bridge):
             pass
 
@@ -150,10 +149,10 @@ class OpenFlowDriver:
         return {bridge: self._no_session_error(bridge) for bridge in missing}
 
     def read(self, bridge: str, timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
-        """Read all flows of the bridge.
+        """Read all flows of the bridge. Raises Unreachable if the switch is silent for `timeout` seconds.
 
-        A large dump is not an atomic snapshot, but `on_change` reports changes that other programs make
-        during the dump. Raises Unreachable if the switch sends nothing for `timeout` seconds.
+        A large dump is not atomic, so another program may change flows during the dump. The driver then calls
+        its `on_change` callback.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             return parse_flow_stats(dump_all_flows(channel, timeout), self._sent.pop(bridge, None))
@@ -203,9 +202,13 @@ class OpenFlowDriver:
         return totals
 
     def counters(self, bridge: str, tables: Collection[int]) -> BridgeCounts:
-        """Return a bridge's port counters, the size of each flow table, and the flow counters of `tables`.
+        """Read the statistics of a bridge. Raises Unreachable.
 
-        The flow counters are summed by cookie. A large table is read in several requests. Raises Unreachable.
+        The result contains:
+
+        - the counters of each port
+        - the number of flows in each table
+        - the packet and byte counts per cookie, for the flows in the given tables
         """
         ports: dict[int, PortCounts] = {}
         flows: dict[int, int] = {}
@@ -236,20 +239,19 @@ class OpenFlowDriver:
         *,
         blank: bool = False,
     ) -> list[FlowFailure]:
-        """Add, replace and delete flows in one atomic bundle, and return the flows that were refused.
+        """Add, replace and delete vswitchctl's flows atomically, and return the refused flows.
 
-        The flows of other programs are never deleted.
+        Set `blank` if vswitchctl has no flows in the bridge yet. The driver then uses several OpenFlow
+        bundles instead of one, which is faster.
 
-        - `blank` means that vswitchctl has no flows in the bridge yet. The driver then sends several bundles,
-          which is faster.
-        - `counted` lists cookies. If a flow with a listed cookie is deleted, its counters are saved.
+        To preserve the counters of deleted flows, list their cookies in `counted`.
 
-        Raises Unreachable if the session is lost, and ApplyError if the switch refuses the bundle as a whole.
+        Raises Unreachable if the session is lost, and ApplyError if the switch refuses a whole bundle.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
             if blank:
-                # Remember the sent flows, so that the next flow dump can reuse the objects to save memory.
+                # Remember the sent flows, so that the next flow dump need not store a second copy of them.
                 self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
             deleted_keys = frozenset(remove) - {failure.key for failure in refused}
@@ -257,7 +259,7 @@ class OpenFlowDriver:
             return refused
 
     def forget_counts(self, cookies: Iterable[int]) -> None:
-        """Drop the saved counters of deleted flows with these cookies."""
+        """Discard the packet and byte counts that were saved when flows with these cookies were deleted."""
         self._deleted_counts.forget(cookies)
 
     def rehearse(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
@@ -303,8 +305,8 @@ class OpenFlowDriver:
     ) -> dict[int, str]:
         """Add, modify and delete meters, and return the error for each meter ID that the switch refused.
 
-        `put` holds the meters to add or modify. `present` lists the meter IDs that already exist in the
-        bridge. Deleting a meter deletes the flows that still use the meter. Raises Unreachable.
+        The caller lists the IDs of the bridge's existing meters in `present`, so that those meters are
+        modified instead of added. Deleting a meter deletes the flows that use it. Raises Unreachable.
         """
         with self._channel(bridge) as channel:
             return program_meters(channel, put, present, remove, REPLY_TIMEOUT)
@@ -336,10 +338,10 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def listening(self, opcode: int, listener: Callable[[PacketIn], None]) -> Iterator[None]:
-        """Pass one kind of packet-in to `listener` for the duration of the `with` block.
+        """Pass one kind of packet-in to the callback `listener` during the `with` block.
 
-        `opcode` identifies the reason why a flow sent the packet to the daemon. Each opcode can have only one
-        listener, and the listener must not block.
+        Flows label each packet-in with an opcode that gives its purpose, such as logging. Each opcode can
+        have only one callback. The callback must not block.
         """
         listeners = {} if self._packets is None else self._packets.listeners
         listeners[opcode] = listener
@@ -363,11 +365,10 @@ class OpenFlowDriver:
         self._flush(bridge, flush_zone, zones, "flush a conntrack zone")
 
     def _flush(self, bridge: str, request: Callable[[int, T], bytes], what: Collection[T], does: str) -> None:
-        """Delete conntrack entries, and wait until the switch has processed the requests.
+        """Flush connections or whole zones from conntrack, and wait until the switch has finished.
 
-        - `what` lists the connections or the conntrack zones to flush.
-        - `request` builds the OpenFlow message for one connection or zone.
-        - `does` is a phrase for the error message, such as 'delete a connection'.
+        If the switch refuses, raise ApplyError. The argument `does` names the operation in the error message,
+        for example 'delete a connection'.
         """
         with self._channel(bridge) as channel:
             xids = channel.reserve(len(what) + 1)
@@ -397,7 +398,7 @@ class OpenFlowDriver:
         channel.monitor()
         if packets is not None:
             channel.ask_for_packets()
-        # Call `on_change` before waiting threads can use the session, or they would read the flows twice.
+        # Report the new session before any thread can use it, to avoid a second dump of the flows.
         self._on_change(bridge)
         with self._changed:
             self._channels[bridge] = channel
@@ -425,9 +426,10 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def _channel(self, bridge: str, turn: float = -1) -> Iterator[Channel]:
-        """Yield the bridge's session, locked for the calling thread. Raises Unreachable.
+        """Reserve the bridge's OpenFlow session for this thread during the `with` block.
 
-        `turn` is the number of seconds to wait for the lock, or -1 for no limit.
+        If another thread is using the session, wait at most `turn` seconds (-1 means no limit). Raises
+        Unreachable.
         """
         deadline = time.monotonic() + SESSION_TIMEOUT
         with self._changed:

@@ -27,11 +27,12 @@ ALL_TABLES = 0xFF
 """In an OpenFlow request, this table number means all tables (OpenFlow 1.4.1 section 7.3.4.1)."""
 
 MAX_PORTION_FLOWS = 6000
-"""A large flow dump is split into requests that should each return at most this many flows.
+"""Each request of a large flow dump should return at most this many flows.
 
-The split is by cookie, so the limit holds only if the cookies are evenly distributed. ovs-vswitchd lists this
-many flows in about 13 ms. Smaller requests would increase the total time, because ovs-vswitchd scans the
-whole table for each request.
+ovs-vswitchd needs about 13 ms for a request of this size. Smaller requests would slow the dump down, because
+each request scans the whole table.
+
+The dump is split by cookie, so unevenly distributed cookies can make a request larger.
 """
 
 MAX_SPLIT_BITS = 8
@@ -43,23 +44,22 @@ Each bit doubles the number of requests, and ovs-vswitchd scans the whole table 
 _SPLIT_BITS = tuple(
     1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair
 )
-"""The cookie bits that can be masked to split a table's dump into smaller requests, in order of use.
+"""A large flow dump is split into smaller requests by filtering on these bits of the flow cookie.
 
-A cookie contains a rule number and the hash of a topology object's name. The list alternates between bits of
-the hash and bits of the rule number.
+A cookie contains a name hash and a rule number. The bits are taken from the two fields alternately.
 """
 
 PAUSE_FRACTION = 0.5
-"""After each request of a flow dump, the daemon pauses for this fraction of the reply time.
+"""A flow dump pauses between requests, so that ovs-vswitchd can forward waiting packets.
 
-During the pause, ovs-vswitchd forwards the packets that have queued up. A port's socket buffer holds a few
-hundred packets, which ovs-vswitchd forwards in less than 1 ms.
+The pause is this fraction of the time that the last request took. A short pause is enough, because a port
+buffers only a few hundred packets, and forwarding them takes less than 1 ms.
 """
 
 MAX_PAUSE = 0.01
 """The daemon pauses for at most this many seconds between two requests of a flow dump.
 
-The pause lets ovs-vswitchd forward packets. Its main loop runs a few hundred times in this period.
+That is enough time for ovs-vswitchd to run its forwarding loop a few hundred times.
 """
 
 _MULTIPART_BODY = HEADER.size + 8
@@ -130,9 +130,11 @@ def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> 
 def request_portions(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
     """Send the requests of a flow dump one at a time, and yield the bodies of the replies.
 
-    A pause follows each reply, so that the switch can forward packets. Otherwise, ovs-vswitchd would handle
-    up to 50 requests in a row (ofproto/connmgr.c), and then read only 32 packets from each port
-    (NETDEV_MAX_BURST). To save time, the caller parses each reply during the pause and the next request.
+    A pause after each reply lets the switch forward packets. Without pauses, the dump would starve
+    forwarding: ovs-vswitchd handles up to 50 requests in a row (ofproto/connmgr.c), but only 32 packets per
+    port (NETDEV_MAX_BURST).
+
+    To save time, the caller parses replies during the pauses.
     """
     pause_end, pending_bodies = 0.0, deque[bytes]()
     for xid, portion in zip(channel.reserve(len(wanted)), wanted, strict=True):

@@ -36,8 +36,8 @@ Result = TypeVar("Result")
 class RemoteTransports:
     """Opens OpenFlow connections to the bridges of a remote switch.
 
-    `sessions` maps each bridge to an address such as 'ssl:ADDRESS:PORT'. `directory` contains the TLS
-    certificates and the private key.
+    Each bridge has its own address, such as 'ssl:ADDRESS:PORT'. The TLS certificates and the private key are
+    read from `directory`.
     """
 
     def __init__(self, sessions: Mapping[str, str], directory: Path) -> None:
@@ -137,7 +137,7 @@ class TlsSocket:
     def _retry(self, call: Callable[[], Result]) -> Result:
         """Retry a non-blocking OpenSSL call until it succeeds, or raise TimeoutError.
 
-        Between attempts, the method waits for the socket without holding the lock.
+        The TLS socket is unlocked between attempts, so that another thread can use it.
         """
         deadline = None if self._timeout is None else time.monotonic() + self._timeout
         while True:

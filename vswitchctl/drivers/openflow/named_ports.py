@@ -25,11 +25,11 @@ Progress = Callable[[int], None]
 class NamedPorts:
     """A replacement for the OVSDB driver, for a switch that is reachable only through OpenFlow.
 
-    vswitchctl cannot create bridges or ports on the switch. This class only records in memory which existing
-    bridges and ports are in use.
+    OpenFlow cannot create bridges or ports. This class therefore only records which existing bridges and
+    ports vswitchctl uses.
 
-    `known` lists the bridges that were in use before the daemon started. The list lets the daemon delete its
-    flows from a bridge that has since been removed from the topology.
+    The argument `known` lists the bridges from the daemon's previous run, so that leftover flows can be
+    deleted from them.
     """
 
     version = ""
@@ -71,10 +71,9 @@ class NamedPorts:
             self._port_numbers.pop(bridge, None)
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Record which bridges and ports are in use, and return the changes that failed.
+        """Start or stop using existing bridges and ports of the switch, and return any failures.
 
-        If a bridge is no longer used, vswitchctl's flows and meters are deleted from the bridge. Raises
-        Unreachable.
+        When vswitchctl stops using a bridge, it deletes its own flows and meters there. Raises Unreachable.
         """
         failures = []
         for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
@@ -89,7 +88,7 @@ class NamedPorts:
         return failures
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """Return the OpenFlow port numbers of the ports that the changes affect."""
+        """Look up the OpenFlow port number of each port in a list of planned changes."""
         return {
             change.key: self._port_numbers[change.key.bridge][change.key.name]
             for change in changes
@@ -110,7 +109,7 @@ class NamedPorts:
         return TimeoutResult()
 
     def queues(self, bridges: Collection[str]) -> tuple[PortQueue, ...]:
-        """Return no queues, because queues can be configured only through OVSDB."""
+        """Report no QoS queues, because queues need OVSDB and this switch offers only OpenFlow."""
         return ()
 
     def _apply_change(self, change: Change) -> None:
@@ -118,7 +117,7 @@ class NamedPorts:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
             case Change(kind=Kind.BRIDGE, action=Action.REMOVE, key=str(name)):
-                # Keep the flows of a bridge that was only renamed: its old name is not in `self.bridges`.
+                # Delete vswitchctl's flows, unless the bridge was only renamed in the topology.
                 if name in self.bridges:
                     self._clear(name)
                 self._used.bridges.pop(name, None)
@@ -150,7 +149,10 @@ class NamedPorts:
         self._openflow.apply_meters(bridge, {}, (), sorted(meters))
 
     def _look(self) -> ObservedOvs:
-        """Return the bridges and ports in use, with their port numbers. The caller must hold the lock."""
+        """Return the bridges and ports in use, with their OpenFlow port numbers.
+
+        The caller must hold `self._lock`.
+        """
         bridges, ports = dict(self._used.bridges), dict(self._used.ports)
         ofports = {
             PortKey(bridge, name): number

@@ -27,10 +27,10 @@ class MalformedReplyError(ValueError):
 
 
 def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tuple[int, int, Sequence[Any]]]:
-    """Yield the start offset, end offset and header values of each record in a multipart reply.
+    """Split the body of an OpenFlow multipart reply into its records.
 
-    `head` is the format of a record's header, and `place` is the index of the length field in that header.
-    Raises MalformedReplyError if a length is invalid.
+    Yield the start offset, end offset and header fields of each record. The argument `place` says which
+    header field holds the record's length. Raises MalformedReplyError if a length is invalid.
     """
     offset = 0
     while offset < len(body):
@@ -50,12 +50,10 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
 
 
 def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
-    """Yield the fixed-size header of each record in a multipart reply, after checking its length.
+    """Yield only the fixed-size header of each record in an OpenFlow multipart reply.
 
-    The headers can be passed to os-ken's parsers, which do not check lengths. The rest of each record is
-    omitted, because vswitchctl does not use it and it would take most of the parsing time.
-
-    `head` is the format of the header, and `place` is the index of its length field.
+    The rest of a record is not needed and would be slow to parse. This function checks the record lengths,
+    because os-ken's parsers do not.
     """
     return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
 
@@ -113,8 +111,7 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
 def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> ObservedFlows:
     """Parse the flows in multipart replies. Raises MalformedReplyError if a length is invalid.
 
-    `sent` holds flows that the daemon has just installed. To save memory, the result shares these objects
-    instead of holding identical copies.
+    To save memory, pass the flows that were just installed as `sent`. They are then not stored a second time.
     """
     missing = dict(sent or {})
     owned: FlowTable = {}
@@ -141,7 +138,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        # Replace `missing` to free its memory, because a dictionary does not shrink when items are removed.
+        # Drop the dictionary to free its memory, because Python does not shrink it as items are removed.
         absent, missing = list(missing), {}
         owned = sent | owned
         for key in absent:
@@ -150,11 +147,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
 
 _OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
-"""Cookie bytes that show the origin of a flow.
-
-All of vswitchctl's cookies begin with the prefix. A cookie ends with the suffix if a learn action created the
-flow.
-"""
+"""The cookie prefix of all vswitchctl flows, and the cookie suffix of flows from a learn action."""
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
@@ -177,10 +170,10 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
-    """Return the offset at which a series of equally sized flow records ends in a reply.
+    """Find where consecutive flow records of the same size end in a reply, starting at `offset`.
 
-    The series starts at `offset`. Its records have the same total length and the same match length, so they
-    can all be unpacked with one call. A series is usually long, because the switch groups flows by mask.
+    Records with equal total length and equal match length can be unpacked in one call. Many of them usually
+    follow each other, because the switch groups flows by mask.
     """
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
@@ -192,16 +185,15 @@ def _run_end(body: bytes, offset: int, length: int) -> int:
 
 
 _LENGTH_BYTES = (0, 1, 50, 51)
-"""The offsets of the bytes in ofp_flow_stats that hold the record length and the match length."""
+"""In ofp_flow_stats, bytes 0 and 1 hold the record length, and bytes 50 and 51 the match length."""
 
 
 @lru_cache(maxsize=4096)
 def _record_format(length: int, match: int) -> Struct:
-    """Return the format of an ofp_flow_stats record with the given total length and match length.
+    """Return the `struct` format that unpacks a flow's definition from an ofp_flow_stats record.
 
-    The format extracts the table, the priority, the timeouts and flags, the cookie, the match fields and the
-    instructions. The durations, importance, counters and match type are skipped. See OpenFlow 1.4.1 section
-    7.3.5.2.
+    The format depends on the lengths of the record and of its match. It skips unneeded fields, such as the
+    counters. See OpenFlow 1.4.1 section 7.3.5.2.
     """
     padded = match + 7 & ~7
     head = "2xs9x2s6s4x8s16x4x"
@@ -219,12 +211,15 @@ match length. The importance and the match type are skipped.
 class FlowDump:
     """A dump of a bridge's flows with counters, including learned flows and flows of other programs.
 
-    The dump stores the switch's replies compressed to about a tenth of their size, and parses the flows on
-    each iteration. A dump is immutable, so threads can share it.
+    To save memory, the switch's replies are compressed to about a tenth of their size. They are parsed again
+    whenever the flows are read. A dump is immutable, so threads can share it.
     """
 
     def __init__(self, bodies: Iterable[bytes]) -> None:
-        """Index and compress each reply as it arrives from the switch. Raises MalformedReplyError."""
+        """Store the replies of a flow dump compressed, and index them by cookie prefix.
+
+        Raises MalformedReplyError.
+        """
         self._deflated: list[bytes] = []
         self._decompress_lock = Lock()
         self._by_owner: dict[bytes, array[int]] = defaultdict(lambda: array("I"))
@@ -238,16 +233,15 @@ class FlowDump:
         return (_parse_counted_flow(body, offset) for body in bodies for offset in _flow_offsets(body))
 
     def of(self, owners: Collection[bytes]) -> Iterator[CountedFlow]:
-        """Yield the flows that belong to the given topology objects, such as nodes.
+        """Yield the flows whose cookies begin with one of the given 6-byte prefixes.
 
-        `owners` identifies each object by the first 6 bytes of its flow cookies. Only the replies that
-        contain matching flows are decompressed.
+        A prefix identifies one object in a topology, such as a router.
         """
         numbers = sorted({number for owner in owners for number in self._by_owner.get(owner, ())})
         return (flow for number in numbers for flow in self._select_flows(number, owners))
 
     def _select_flows(self, number: int, owners: Collection[bytes]) -> list[CountedFlow]:
-        # To limit memory use, the lock lets only one query at a time hold a decompressed reply.
+        # To limit memory use, only one thread at a time may decompress and search a reply.
         with self._decompress_lock:
             body = zlib.decompress(self._deflated[number])
             return [

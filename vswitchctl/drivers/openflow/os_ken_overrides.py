@@ -75,11 +75,10 @@ class Listener(Protocol):
 
 
 class BufferedUnixSocket:
-    """A Unix socket for os-ken's Datapath that buffers received data and ignores TCP_NODELAY.
+    """A Unix socket wrapper for os-ken that buffers received data and ignores TCP_NODELAY.
 
-    os-ken reads the header and the body of each message separately. Without the buffer, each read would be a
-    system call, after which the thread must wait for the daemon's other threads to release Python's global
-    interpreter lock.
+    Without the buffer, os-ken would make two system calls per OpenFlow message. Each call is costly, because
+    the thread must then wait for Python's global interpreter lock.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -95,10 +94,10 @@ class BufferedUnixSocket:
         return bytes(self._buffer[start : self._start])
 
     def settimeout(self, seconds: float) -> None:
-        """Set the timeout for connecting and sending with SO_SNDTIMEO.
+        """Limit how long connecting and sending may block, using the socket option SO_SNDTIMEO.
 
-        The timeout is at least 1 s, because 0 would disable it (socket(7)). Python's own socket timeout would
-        add a wait for the global interpreter lock to every call.
+        The minimum is 1 s, because 0 means no timeout (socket(7)). Python's own socket timeout is slower,
+        because it adds a wait for the global interpreter lock to every call.
         """
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, pack("@ll", max(1, int(seconds)), 0))
 
@@ -136,7 +135,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
             self.listener.session_up(self.bridge, self.send)
 
     def read(self, octets: int) -> bytes:
-        """Read `octets` bytes directly from the switch's socket, or fewer bytes if the session ends.
+        """Read the given number of bytes from the switch, or fewer if the session ends.
 
         os-ken reads from the same socket, so call this method only after os-ken has read a whole message.
         """
@@ -175,11 +174,11 @@ _MIN_FRAME_BYTES = 14
 
 
 def _count_overflow_bytes(message: bytes) -> int:
-    """Return the number of bytes by which a message exceeds the length in its header.
+    """Return how many bytes of an oversized packet-in are still unread, or 0 for a normal message.
 
-    The result is 0, except for packet-ins of nearly 64 KiB, for which Open vSwitch 3.1 lets the 16-bit length
-    field overflow. A VM controls the excess bytes, so these bytes must not be parsed as messages from the
-    switch.
+    In Open vSwitch 3.1, a packet of nearly 64 KiB overflows the message's 16-bit length field. The message is
+    then longer than its header says. The extra bytes come from a VM, so they must never be parsed as OpenFlow
+    messages.
     """
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0
@@ -212,7 +211,7 @@ class _HandshakeLimit:
 
 @ofproto_parser.register_msg_parser(ofproto_v1_4.OFP_VERSION)  # type: ignore[untyped-decorator]
 def _parse(datapath: Any, version: int, kind: int, length: int, xid: int, buf: bytearray) -> Any:
-    """Pass a raw OpenFlow 1.4 message to the driver. If the driver declines it, let os-ken parse it."""
+    """Offer a raw OpenFlow message to vswitchctl first, and let os-ken parse only unhandled messages."""
     if isinstance(datapath, SwitchDatapath) and datapath.state == MAIN_DISPATCHER:
         message = bytes(buf[:length])
         message += datapath.read(_count_overflow_bytes(message))

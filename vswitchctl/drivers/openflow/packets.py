@@ -1,8 +1,8 @@
 """Receive packet-ins and send packet-outs.
 
-A meter in the switch limits the rate of packet-ins, and the daemon stores them in a bounded queue. A separate
-thread handles the queued packets and serves the tenants in turn. A full queue drops the oldest packet of the
-tenant with the most queued packets, so the OpenFlow session never waits.
+A meter in the switch limits the rate of packet-ins. The daemon queues them, and a worker thread serves the
+tenants in turn. If the queue is full, the tenant with the most queued packets loses its oldest packet. The
+OpenFlow session therefore never has to wait.
 
 Data from a switch is untrusted, so the parsers check every length before they use it.
 """
@@ -34,10 +34,10 @@ MAX_QUEUED_PACKET_INS = 1024
 """The maximum number of queued packet-ins. About this many arrive in one second at the rate limit."""
 
 RATE, BURST = 1000, 50
-"""The default rate limit for packet-ins, in packets per second, and its burst size.
+"""Each bridge's default rate limit for packet-ins, in packets per second, and the burst size.
 
-The limit applies on each bridge to the packet-ins that no per-tenant meter covers. Linux limits ICMP messages
-to the same values (icmp_msgs_per_sec and icmp_msgs_burst in ip-sysctl.rst).
+A tenant's own meter overrides this default. The values match Linux's ICMP rate limit (icmp_msgs_per_sec and
+icmp_msgs_burst in ip-sysctl.rst).
 """
 
 PACKET_OUT_XID = 0x80000000
@@ -57,7 +57,7 @@ Send = Callable[[str, bytes], None]
 
 
 def limit(xid: int, modify: bool) -> bytes:
-    """Build the message that adds or modifies the meter with the default rate limit for packet-ins."""
+    """Build the meter-mod message that sets a bridge's default rate limit for packet-ins."""
     return set_meter(xid, ofp.OFPM_CONTROLLER, meters.packets(RATE, BURST), exists=modify)
 
 
@@ -68,7 +68,7 @@ def packet_out(sent: PacketOut) -> bytes:
 
 
 def packet_outs(packets: Packets) -> Iterator[bytes]:
-    """Encode a batch of equally sized packet-outs, and yield buffers of a few hundred kB."""
+    """Encode packet-out messages of equal size, and yield them in chunks of a few hundred kB."""
     if packets.bodies:
         length = len(packets.bodies[0])
         head = pack(">IIH6x", ofp.OFP_NO_BUFFER, OFPP_CONTROLLER, packets.actions)
@@ -174,7 +174,7 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: dict[int, Callable[[PacketIn], None]] = {}
-        """Callbacks that replace the default handler for certain kinds of packet-in, keyed by opcode."""
+        """Maps a kind of packet-in to a callback, which then runs instead of the default handler."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 

@@ -1,8 +1,7 @@
 """Install flows in one atomic OpenFlow bundle, or in a series of bundles if the bridge is empty.
 
-Flow-mod messages of equal size are encoded together. A buffer is first filled with copies of a message
-template. One slice assignment then sets a given byte in every message at once. This method is about three
-times as fast as packing each message with `struct`.
+For speed, flow-mod messages of equal size are encoded together from one template. This is about three times
+as fast as packing each message with `struct`.
 """
 
 from __future__ import annotations
@@ -65,11 +64,13 @@ To delete the flow, use the value None.
 """
 
 Shape = tuple[bool, int, int]
-"""The criteria for grouping flow-mods that can be encoded from the same message template.
+"""The key for grouping flow-mods by operation and size, so that each group can be encoded in bulk.
 
-- The first item is true if the message deletes a flow.
-- The second item is the encoded length of the table, priority and match.
-- The third item is the encoded length of the cookie, timeouts, flags and instructions.
+The tuple contains:
+
+- whether the flow-mod is a deletion
+- the number of bytes for the table, priority and match
+- the number of bytes for the rest of the flow
 """
 
 
@@ -88,10 +89,9 @@ def _shape(mod: Mod) -> Shape:
 
 
 def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
-    """Find the groups of adjacent flow-mods that can be encoded from the same message template.
+    """Split a sorted list of flow-mods into groups that have the same operation and size.
 
-    Yield each group's `Shape` (operation and sizes), start index and end index. `mods` must have been sorted
-    with `sort_by_shape`.
+    Yield each group's sort key, start index and end index. Sort the list with `sort_by_shape` first.
     """
     start = 0
     while start < len(mods):
@@ -116,8 +116,8 @@ def _length(shape: Shape) -> int:
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
     """Encode flow-mods into buffers, with consecutive transaction IDs that start at `xid`.
 
-    `mods` must have been sorted with `sort_by_shape`. Unless `bundle` is None, the messages are added to the
-    bundle with that ID.
+    The caller must first sort the flow-mods by size (`sort_by_shape`). `bundle` is the ID of their OpenFlow
+    bundle, or None for no bundle.
     """
     for (_, key_length, value_length), begin, end in _runs(mods):
         shape = _flow_mod(key_length, value_length)
@@ -129,9 +129,9 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
 
 
 class _Span(NamedTuple):
-    """The position of one field that is copied from an encoded flow into a flow-mod message.
+    """A range of bytes to copy from a stored flow into a flow-mod message.
 
-    `start` is the byte offset in the source, and `to` is the byte offset in the message.
+    The bytes are read at the offset `start` and written at the offset `to`.
     """
 
     to: int
@@ -140,10 +140,10 @@ class _Span(NamedTuple):
 
 
 class _FlowMod:
-    """A template for flow-mod messages with a given match length and instruction length.
+    """A template for encoding many flow-mod messages of the same size.
 
-    If `value_length` is 0, the message is a strict delete. Its cookie mask protects the flows of other
-    programs.
+    Pass `value_length=0` to get a template for strict deletes. The deletes filter on vswitchctl's cookie
+    prefix, so they never remove another program's flows.
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
@@ -224,13 +224,13 @@ ovs-vswitchd takes 10% longer.
 """
 
 SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
-"""Flows are sorted by size in batches of this many, because equally sized flows encode faster."""
+"""This many flows are sorted by size at a time. Sorting lets flows of equal size be encoded in bulk."""
 
 MAX_BUNDLE_ATTEMPTS = 5
 """The maximum number of attempts to commit a bundle. Each retry omits the flows that were refused.
 
-After the last attempt, the remaining flows are sent individually, because a full flow table makes every
-bundle fail.
+Every attempt may fail, for example if a flow table is full. The remaining flows are then sent without a
+bundle.
 """
 
 Refused = dict[int, str]
@@ -277,13 +277,11 @@ def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
 
 
 class _InitialFill:
-    """Installs the flows of an empty bridge in a series of bundles, without waiting between bundles.
+    """Fills an empty bridge with flows quickly, by sending OpenFlow bundles back to back.
 
-    Each bundle is encoded while the switch applies the previous bundle.
-
-    Packets must not pass through half-filled tables, where an allow rule could be installed before a deny
-    rule. All packets start at table 0 (OpenFlow 1.4.1 section 5.1), so the flows of table 0 are held back in
-    the attribute `last`. The caller sends them in one final bundle.
+    Half-filled tables are unsafe, because an allow rule may be installed before a deny rule. Packets enter at
+    table 0 (OpenFlow 1.4.1 section 5.1), so that table must be filled last. This class leaves the flows of
+    table 0 in `self.last` for the caller to send.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
@@ -296,13 +294,16 @@ class _InitialFill:
 
     def _defer_table_zero(self, mods: Iterable[Mod]) -> Iterator[Mod]:
         for mod in mods:
-            if mod[0][0]:  # The first byte of a flow's key is the table number.
+            if mod[0][0]:  # The first byte of an encoded flow is its table number.
                 yield mod
             else:
                 self.last.append(mod)
 
     def run(self, timeout: float, progress: Callable[[int], None]) -> list[FlowFailure]:
-        """Send all bundles, retry each failed bundle separately, and return the refused flows."""
+        """Install the flows in a series of OpenFlow bundles, and return the flows that were refused.
+
+        Any bundle that fails is retried at the end.
+        """
         self._channel.send(self._stream())
         progress(len(self._failures))
         failed: set[int] = set()
@@ -374,11 +375,10 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
 
 
 def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[Refused, bool]:
-    """Send one bundle, and return the refused flows and whether the switch committed the bundle.
+    """Send one OpenFlow bundle. Return the refused flows and whether the commit succeeded.
 
-    All messages are sent without waiting for replies, because a busy ovs-vswitchd serves its OpenFlow
-    connections only occasionally. A small bundle is sent as a single buffer, because each buffer wakes both
-    the session's thread and ovs-vswitchd.
+    The messages are sent without waiting for replies, because a busy ovs-vswitchd is slow to reply. A small
+    bundle is sent in a single write, to reduce thread wake-ups.
     """
     xids = channel.reserve(len(mods) + 3)
     bundle, first_xid, commit_xid, last_xid = xids[0], xids[1], xids[-2], xids[-1]

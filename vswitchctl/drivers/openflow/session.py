@@ -1,9 +1,10 @@
-"""Maintain OpenFlow sessions with bridges, and pass their raw messages to a listener.
+"""Maintain OpenFlow sessions with bridges, and reconnect with exponential back-off.
 
-os-ken handles the handshake, echo requests and the rest of the protocol. A lost session reconnects with
-exponential back-off. The daemon connects to a local bridge at the management socket `<rundir>/<bridge>.mgmt`,
-and never listens for OpenFlow on TCP. os-ken does not parse the messages that the listener handles, which
-makes bulk operations fast.
+The library os-ken handles the handshake and echo requests. For speed, vswitchctl parses most other messages
+itself.
+
+The daemon reaches a local bridge through the socket `<rundir>/<bridge>.mgmt`. It never listens for OpenFlow
+on TCP.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 MIN_RECONNECT_INTERVAL, MAX_RECONNECT_INTERVAL = 0.05, 2.0
-"""The first and the longest delay in seconds before reconnecting. The delay doubles after each failure."""
+"""The initial and maximum reconnect delays in seconds. The delay doubles after each failure."""
 
 CONNECT_TIMEOUT = scaled(2.0)
 """The timeout in seconds for connecting to a local switch.
@@ -160,7 +161,7 @@ class _Session(threading.Thread):
 
 
 class Sessions:
-    """The OpenFlow sessions with the selected bridges of one Open vSwitch."""
+    """Maintains the daemon's OpenFlow sessions with one Open vSwitch, one session per bridge."""
 
     def __init__(self, transports: Transports, listener: Listener) -> None:
         self._transports = transports

@@ -82,8 +82,7 @@ def message(kind: MessageType, xid: int, body: bytes = b"") -> bytes:
 def flow_request(xid: int, table: int = ofp.OFPTT_ALL, cookie: int = 0, mask: int = 0) -> bytes:
     """Build a request that dumps flows, filtered by table and by masked cookie.
 
-    The switch has an index of cookies, so a request for one exact cookie is fast. The driver therefore reads
-    changed flows with one request per cookie.
+    A request for one exact cookie is fast, because the switch indexes its flows by cookie.
     """
     body = pack(">HH4xB3xII4xQQ", ofp.OFPMP_FLOW, 0, table, ofp.OFPP_ANY, ofp.OFPG_ANY, cookie, mask)
     return message(MessageType.MULTIPART_REQUEST, xid, body + _EMPTY_MATCH)
@@ -163,9 +162,9 @@ def set_packet_in_format(xid: int) -> bytes:
 
 
 class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
-    """A wrapper that makes os-ken copy already encoded meter bands into a message unchanged.
+    """Lets os-ken send meter bands that are already encoded as bytes.
 
-    The bands are not validated until they reach the switch.
+    Only the switch validates these bands.
     """
 
     def __init__(self, data: bytes) -> None:
@@ -186,8 +185,8 @@ def set_meter(xid: int, meter_id: int, value: MeterValue, *, exists: bool) -> by
 def forward_meter_mods(xid: int) -> bytes:
     """Build the message that subscribes to meter changes made by other controllers.
 
-    The message names the controller role "master", but that setting covers the role "equal" too (OpenFlow
-    1.4.1 section 7.3.10).
+    The subscription applies while this controller has the OpenFlow role "master" or "equal" (OpenFlow 1.4.1
+    section 7.3.10).
     """
     reasons = parser.OFPAsyncConfigPropReasons(
         ofp.OFPACPT_REQUESTFORWARD_MASTER, mask=1 << ofp.OFPRFR_METER_MOD

@@ -34,9 +34,9 @@ def set_bond(row: Any, bond: BondSpec | None) -> None:
 
 
 def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
-    """Return the bond settings of a Port row, or None if the port is not a bond.
+    """Return the bond settings of a Port row, or None for an ordinary port.
 
-    A port is not a bond if it has an interface with the same name as the port.
+    An ordinary port is recognized by having the same name as its interface.
     """
     names = {interface.name for interface in interfaces}
     if row.name in names:
@@ -73,13 +73,12 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
 
 
 def link_down_status(interfaces: Iterable[Any]) -> bool | None:
-    """Return whether a port or bond has lost its link. The first matching case applies.
+    """Classify why a port or bond has no link.
 
-    - The result is None if at least one network device has a link.
-    - The result is True if a device exists but its link is down.
-    - The result is False if a device does not exist yet, for example just after a boot. Open vSwitch reports
-      the OpenFlow port number -1 for a missing device.
-    - The result is None if Open vSwitch has reported no state.
+    Return True if a network device exists but its link is down. Return False if the devices do not exist yet,
+    for example just after a boot. Open vSwitch reports ofport -1 for a missing device.
+
+    Return None if any link is up, or if the state is unknown.
     """
     states = {optional_value(interface.link_state) for interface in interfaces}
     if "up" in states:

@@ -18,11 +18,11 @@ OPENFLOW: Final = "OpenFlow14"
 def datapath_id(owner: Owner, bridge: str) -> str:
     """Return a stable datapath ID for a bridge, as 16 hexadecimal digits.
 
-    By default, Open vSwitch derives the ID from the lowest MAC address among the ports. Whenever the ID
-    changes, ovs-vswitchd drops the bridge's OpenFlow connections (ofproto_set_datapath_id).
+    The default ID of Open vSwitch can change, because it comes from the lowest MAC address among the ports.
+    Each change drops the bridge's OpenFlow connections (ofproto_set_datapath_id).
 
-    The stable ID is a hash of the names of the topology, the node and the bridge. Several topologies share
-    the underlay bridge that carries tunnels, so its ID depends only on the bridge name.
+    The stable ID is a hash of names instead. For the underlay bridge, the hash omits the topology's name,
+    because several topologies share that bridge.
     """
     scope = "underlay" if carries_tunnels(owner) else owner.text
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
@@ -31,7 +31,7 @@ def datapath_id(owner: Owner, bridge: str) -> str:
 def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
     """Return the entries of Bridge.other_config that vswitchctl manages. Users may set other keys."""
     config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
-    # A bonded uplink passes through its own bridge, which must forward BPDUs as a plain uplink does.
+    # Each bonded uplink gets an extra bridge, and that bridge must let spanning tree BPDUs through.
     return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
 
 

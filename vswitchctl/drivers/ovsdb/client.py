@@ -77,10 +77,10 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
 
 
 class Client(connection.Connection):  # type: ignore[misc]
-    """Runs the thread that maintains one database replica.
+    """An OVSDB client whose background thread keeps a local copy of one database up to date.
 
-    `name` identifies the database in messages. If `waits_for_reconnect` is false, a transaction fails as soon
-    as the connection is lost.
+    If the connection is lost, a transaction waits for the client to reconnect. Set `waits_for_reconnect` to
+    False to make the transaction fail immediately instead.
     """
 
     waits_for_reconnect = True
@@ -91,24 +91,24 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.name = name
 
     def events(self) -> Iterable[Callable[[], None] | None]:
-        """Return the callbacks to run after the replica has been updated.
+        """Return the callbacks to run after the local copy of the database has been updated.
 
-        This method is called with the lock held. The callbacks run after the lock has been released.
+        The client holds `self.lock` while it calls this method, but not while it runs the callbacks.
         """
         return ()
 
     def unreachable(self, consequence: str = "", seconds: float | None = None) -> Unreachable:
-        """Return the error that reports an unreachable database.
+        """Build the error that reports an unreachable database.
 
-        `seconds` is the timeout that expired, if it differs from the default timeout.
+        `seconds` is how long the caller waited. None means the default timeout.
         """
         raise NotImplementedError
 
     def refusal(self, txn: idl.Transaction) -> VswitchctlError:
-        """Return the exception for a refused transaction that may succeed on a retry.
+        """Convert the server's refusal of a transaction into an exception.
 
-        The caller retries if it receives another client's change in time, and raises the exception otherwise.
-        If a retry cannot help, this method raises the exception immediately.
+        If the refusal is final, raise the exception. If a retry may succeed, only return the exception, so
+        that the caller can raise it later.
         """
         raise NotImplementedError
 
@@ -138,10 +138,10 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.txns.task_done()
 
     def block(self, until: float | None = None) -> None:
-        """Wait for data from the database server, without holding the lock.
+        """Wait for data from the database server. The caller must not hold `self.lock`.
 
-        `until` is a deadline for the wait. Without a deadline, a newly queued transaction interrupts the
-        wait.
+        The wait ends at the deadline `until`, if one is given. Otherwise, it ends early when a transaction is
+        queued.
         """
         poller = Poller()
         self.idl.wait(poller)
@@ -159,7 +159,7 @@ class Client(connection.Connection):  # type: ignore[misc]
         with self.updated:
             try:
                 self.idl.run()
-            except Exception:  # After any exception, the replica may have missed an update.
+            except Exception:  # Reconnect, because the local copy may have missed a database update.
                 LOG.exception(
                     (
                         "the daemon could not process an update from %s, and will read the whole database "
@@ -174,7 +174,7 @@ class Client(connection.Connection):  # type: ignore[misc]
             self.call(callback)
 
     def call(self, callback: Callable[[], None] | None) -> None:
-        """Run a callback and log any exception that it raises. The caller must not hold the lock."""
+        """Run a callback and log any exception that it raises. The caller must not hold `self.lock`."""
         if callback is not None:
             try:
                 callback()

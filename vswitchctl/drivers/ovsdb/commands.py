@@ -52,7 +52,7 @@ class RowIndex:
         self.interfaces.difference_update(interface.name for interface in port.interfaces)
         if port.qos:
             # Detach the QoS row from the port, so that the same transaction can delete the QoS row.
-            # OVSDB checks a port's references before it garbage-collects the port.
+            # OVSDB refuses to delete a referenced row, even if the referring port is being removed.
             port.qos = []
         else:
             port.delete()
@@ -64,9 +64,9 @@ class RowIndex:
 
 
 class IndexRowsCommand(Command):
-    """Indexes the bridges and ports by name at the start of each attempt of a transaction.
+    """Builds a name index of the bridges and ports, for use by the later commands of a transaction.
 
-    The remaining commands of the transaction look up their rows in this index.
+    The index is rebuilt whenever the transaction is retried.
     """
 
     def __init__(
@@ -82,9 +82,10 @@ class IndexRowsCommand(Command):
 class ChangeCommand(Command):
     """The base class of the OVSDB commands that create, update or delete one bridge or port.
 
-    If the change is not allowed, the command's result is a `Failure`, and the rest of the transaction
-    continues. On success, the result is None. A command calls `verify` on the columns that it relies on, so
-    that the transaction is retried if another client edits them.
+    A forbidden change does not abort the transaction. The command only stores a `Failure` as its result.
+
+    Subclasses call `verify` on the columns that they rely on. The transaction is then retried if another
+    client edits those columns.
     """
 
     def __init__(self, index: IndexRowsCommand, change: Change) -> None:
@@ -99,14 +100,14 @@ class ChangeCommand(Command):
             self.result = Failure(self.change, str(error), retryable=True)
 
     def write(self, rows: RowIndex, key: Any) -> None:
-        """Write the rows of the bridge or port with this key. Raise Conflict to refuse the change."""
+        """Write the OVSDB rows of one bridge or port. Raise Conflict if the change is not allowed."""
         raise NotImplementedError
 
     def require_owned(self, row: Any, description: str) -> None:
-        """Raise Conflict if the row is unmanaged or belongs to an unrelated topology object.
+        """Raise Conflict unless the row's external_ids show that this command may change the row.
 
-        A change can transfer a bridge or port from one topology object to another. Both objects are accepted,
-        because an earlier attempt of the transaction may already have transferred the row.
+        vswitchctl labels each of its rows with a name from the topology. If this command changes the label,
+        both the old and the new label are accepted, because an earlier attempt may already have succeeded.
         """
         row.verify("external_ids")
         owner = row_owner(row)
@@ -152,9 +153,9 @@ def interface_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
 
 
 def _released_bond_members(changes: Sequence[Change]) -> set[str]:
-    """Return the devices that are removed from a bond while the bond itself remains.
+    """Return the network devices that are about to leave a bond, so that other ports can use them.
 
-    Another port may use these devices in the same transaction.
+    Bonds that are deleted entirely are not considered.
     """
     return {
         name

@@ -124,7 +124,7 @@ class OvsdbDriver:
         return self._current_snapshot().version
 
     def system_datapath(self) -> bool:
-        """Infer from its existing bridges whether a remote switch uses the kernel datapath.
+        """Return whether a remote switch uses the kernel datapath, judging by its existing bridges.
 
         Raises Unreachable.
         """
@@ -161,10 +161,10 @@ class OvsdbDriver:
         return failures
 
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
-        """Delete the tc queues of ports that are being removed or no longer need queues.
+        """Delete the tc queues of ports that no longer need them, and return any failures.
 
-        This step needs its own transaction, because Open vSwitch deletes the queues only while the port
-        exists without a QoS row. Return a failure for each port whose queues are not deleted in time.
+        Open vSwitch deletes the queues only when it sees a port without a QoS row. A separate transaction
+        therefore clears the port's QoS before the port is changed or removed.
         """
         port_changes = [
             change for change in changes if change.kind is Kind.PORT and _must_clear_queues(change)
@@ -192,10 +192,10 @@ class OvsdbDriver:
         ]
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """Predict the OpenFlow port numbers of the ports that the changes add. Raises Unreachable.
+        """Predict the OpenFlow port numbers that new ports will get. Raises Unreachable.
 
-        A port that already exists on another bridge is omitted. If a predicted number is taken before the
-        port is created, ovs-vswitchd assigns a different number.
+        Ports that move from another bridge are omitted. A prediction is wrong if another port gets the number
+        first.
         """
         snapshot = self._current_snapshot()
         numbering = OfportAllocator(snapshot.observed.ofports)
@@ -211,13 +211,12 @@ class OvsdbDriver:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Wait until ovs-vswitchd has assigned OpenFlow port numbers to the ports, and return them.
+        """Wait at most `timeout` seconds for the ports to get OpenFlow port numbers. Return the numbers.
 
-        The method first waits until ovs-vswitchd has applied the last transaction, because older numbers may
-        be outdated. It does not wait for ports that have an error or are not in the database. The whole wait
-        lasts at most `timeout` seconds.
+        To avoid outdated numbers, the method also waits until ovs-vswitchd has applied the last transaction.
+        It does not wait for missing or failed ports. `read().errors` explains why a port has failed.
 
-        `read().errors` explains why a port has no number. Raises Unreachable.
+        Raises Unreachable.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -268,15 +267,15 @@ class OvsdbDriver:
         self._database.close()
 
     def _progress(self) -> tuple[int, bool]:
-        """Return the database's change counter, and whether ovs-vswitchd has applied the last write.
+        """Check whether ovs-vswitchd has applied the last transaction. Raises Unreachable.
 
-        This check is cheap, because it parses no bridges or ports. It runs often, because ovs-vswitchd
-        updates the database several times while it applies a transaction. Raises Unreachable.
+        Return the database's change counter and the result of the check. The check runs several times per
+        transaction, so it avoids parsing bridges and ports.
         """
         self._database.require_contact()
         with self._database.lock:
             root = root_row(self._api.tables)
-            # Limit the awaited `cur_cfg` to `next_cfg`, because both restart at 0 in a recreated database.
+            # Never wait for `cur_cfg` to exceed `next_cfg`, which restarts at 0 in a recreated database.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
@@ -296,7 +295,7 @@ class OvsdbDriver:
         return self._snapshot
 
     def _snapshot_for_writing(self) -> Snapshot:
-        """Return the snapshot of bridges and ports on which a transaction is based.
+        """Return the current bridges and ports, for building a transaction.
 
         The caller must hold the database lock. Raises Unreachable if the database is empty.
         """
@@ -326,7 +325,8 @@ class OvsdbDriver:
     def _commit(self, commands: Sequence[Command]) -> TransactionRefused | None:
         """Commit the commands in one transaction, and return the database's error, if any.
 
-        The new value of `next_cfg` is saved to detect later when ovs-vswitchd has applied the transaction.
+        The transaction increments Open vSwitch's counter `next_cfg`. The counter lets the driver detect when
+        ovs-vswitchd has applied the change.
         """
         next_cfg = IncrementNextCfgCommand(self._api)
         try:
@@ -341,11 +341,10 @@ class OvsdbDriver:
 def _must_clear_queues(change: Change) -> bool:
     """Return whether Open vSwitch must delete a port's tc queues before the port is changed.
 
-    There are two cases:
+    The queues must be deleted if the port no longer needs them, or if they must be rebuilt.
 
-    - The port may have queues, but no longer needs them.
-    - A user has cleared the port's `qos` column, as `vswitchctl doctor` advises if queues are missing.
-      ovs-vswitchd recreates the qdisc only after it has seen the port without a QoS row.
+    A user requests a rebuild by clearing the port's `qos` column, as `vswitchctl doctor` advises.
+    ovs-vswitchd must see the empty column before it recreates the queues.
     """
     observed, wanted = change.observed, change.desired
     if observed is not None and NO_QOS in observed.drift:

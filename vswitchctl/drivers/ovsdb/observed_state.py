@@ -35,13 +35,13 @@ from vswitchctl.model.state.resources import (
 
 @dataclass(frozen=True, slots=True)
 class PortRow:
-    """The settings and status of one port, parsed from its Port and Interface rows.
+    """The settings and status of one switch port, parsed from its Port and Interface rows.
 
-    - `spec` holds the port's configuration, or None if vswitchctl does not manage the port.
-    - `foreign_qos` is the type of the port's QoS row, if another program created that row.
-    - `vlan` holds the VLAN settings of an unmanaged port, such as 'tag=5 vlan_mode=access'.
-    - `down` is True if the link has failed, False if it has not come up yet, and None otherwise.
-    - `heard` holds the IDs of the peers whose CFM heartbeats arrive, or None if the port does not use CFM.
+    - `spec` is None if vswitchctl does not manage the port.
+    - `foreign_qos` is the QoS type that another program has set, if any.
+    - `vlan` holds the VLAN settings of an unmanaged port, such as 'tag=5'.
+    - `down` separates a failed link (True) from a link that is not up yet (False). Normally it is None.
+    - `heard` lists the peers from which the port receives CFM heartbeats. It is None without CFM.
     """
 
     name: str
@@ -76,11 +76,10 @@ class BridgeRow:
 class Snapshot:
     """The contents of the Open vSwitch database at one moment, both parsed and as raw rows.
 
-    - `seqno` is the database's change counter at that moment.
-    - `marked_qos` maps a bridge or port to the QoS row that vswitchctl created for it.
-    - `system_datapath` is true if the bridges use the kernel datapath.
+    Use the raw rows only while you hold the database lock, and only if the database has not changed since the
+    snapshot. To detect a change, compare `seqno` with the database's change counter.
 
-    Use the raw rows only while you hold the database lock and the change counter still equals `seqno`.
+    `marked_qos` holds the QoS rows that vswitchctl created.
     """
 
     seqno: int
@@ -286,9 +285,9 @@ class RowReader:
 def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     """Infer from the existing bridges whether the switch uses the kernel datapath.
 
-    If vswitchctl has its own bridges, their datapath type decides, because no other program changes it.
-    Otherwise, the working bridges of other programs decide. A bridge is working if it has a `datapath_id`,
-    which Open vSwitch sets again at each start. Without any bridges, the result is True.
+    Check vswitchctl's own bridges, because no other program changes their datapath type. If there are none,
+    check all running bridges. Open vSwitch sets `datapath_id` on each bridge that it starts. If no bridge is
+    running, assume the kernel datapath.
     """
     kinds = [
         (row_owner(row) is None, row.datapath_type == "netdev")
@@ -314,7 +313,10 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
 
 
 def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
-    """Return a copy of the switch's state that treats bridges and ports outside `topologies` as unmanaged."""
+    """Return the switch's state as seen by a daemon that manages only the given topologies.
+
+    All other bridges and ports appear as unmanaged.
+    """
     bridges = {
         name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies
     }

@@ -11,19 +11,16 @@ from vswitchctl.model.state.resources import Owner, PortKey
 MAX_OFPORT: Final = 0xDFFF
 """The highest OpenFlow port number that vswitchctl requests for a new port.
 
-Open vSwitch allows up to 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl reserves the higher numbers as
-placeholders for ports that are planned but do not exist yet.
+The limit is below Open vSwitch's maximum of 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl uses the numbers
+above the limit as temporary numbers for ports that do not exist yet.
 """
 
 
 class OfportAllocator:
-    """Allocates OpenFlow port numbers for the new ports of one transaction.
+    """Chooses free OpenFlow port numbers for the new ports of one transaction.
 
-    Each number is derived from a hash of the name of the topology object that the port belongs to. A
-    recreated port therefore gets its previous number, and learned flows that point to the port stay valid. A
-    different port is unlikely to reuse that number soon.
-
-    `ofports` holds the numbers that are already in use.
+    Each number is a hash of a name from the topology. A recreated port therefore gets its previous number, so
+    learned flows that point to the port stay valid. A different port is unlikely to get that number.
     """
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:

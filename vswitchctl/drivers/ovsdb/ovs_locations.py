@@ -8,7 +8,7 @@ from typing import Final
 from vswitchctl.settings import UNIX, Settings, answers
 
 UNITS: Final = ("openvswitch-switch.service", "openvswitch.service")
-"""Debian and Ubuntu use the first unit name for Open vSwitch, and Fedora and RHEL use the second.
+"""The name of Open vSwitch's systemd unit on Debian and Ubuntu, and its name on Fedora and RHEL.
 
 See rhel/usr_lib_systemd_system_openvswitch.service in the Open vSwitch sources.
 """
@@ -22,7 +22,10 @@ SYSTEM_RUN_DIRECTORIES: Final = ("/run/openvswitch", "/var/run/openvswitch")
 
 
 def start_remedy(remote: str) -> str:
-    """Return a hint for the user on how to start the Open vSwitch whose database address is `remote`."""
+    """Return a hint that tells the user how to start Open vSwitch.
+
+    The right command depends on `remote`, the address of the database socket.
+    """
     units = [unit for unit in UNITS if any(Path(directory, unit).exists() for directory in UNIT_DIRECTORIES)]
     service = f"sudo systemctl start {units[0].removesuffix('.service')}" if units else ""
     if str(Path(remote.removeprefix(UNIX)).parent) in SYSTEM_RUN_DIRECTORIES:
@@ -35,10 +38,10 @@ def start_remedy(remote: str) -> str:
 
 
 class OvsLocator:
-    """Finds the running Open vSwitch, and provides settings that point to its sockets.
+    """Finds the sockets of the Open vSwitch that is running on this host.
 
-    The search is repeated until a database responds, so the daemon may start before Open vSwitch. After that,
-    the location stays fixed even if another Open vSwitch starts.
+    The daemon may start before Open vSwitch, so the search is repeated until a database responds. The socket
+    paths then stay fixed, even if a second Open vSwitch starts.
     """
 
     def __init__(self, settings: Settings) -> None:

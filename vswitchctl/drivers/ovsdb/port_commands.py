@@ -22,9 +22,10 @@ from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 
 
 class DeletePortCommand(ChangeCommand):
-    """Deletes a managed port.
+    """Deletes a switch port that vswitchctl manages.
 
-    If libvirt created the port, it is moved back to its original bridge instead.
+    A VM port that vswitchctl took over from libvirt is not deleted. It returns to the bridge where libvirt
+    created it.
     """
 
     def write(self, rows: RowIndex, key: PortKey) -> None:
@@ -46,7 +47,7 @@ class DeletePortCommand(ChangeCommand):
 
 
 class SetPortCommand(ChangeCommand):
-    """Creates a port, corrects a managed port, or adopts the port that libvirt created for a VM."""
+    """Creates or updates a switch port. If libvirt has created the port, vswitchctl takes it over."""
 
     def write(self, rows: RowIndex, key: PortKey) -> None:
         spec: OvsPortSpec = self.change.desired
@@ -55,7 +56,7 @@ class SetPortCommand(ChangeCommand):
             return
         row, bridge = rows.ports[key.name]
         if spec.vif is not None and row_owner(row) is None and key.bridge in rows.bridges:
-            _require_own_qos(row, spec)  # Check first, because an error would not move the port back.
+            _require_own_qos(row, spec)  # Detect a QoS conflict before the port is moved.
             adopt_libvirt_port(row, spec, bridge, rows.bridges[key.bridge])
             bridge = rows.bridges[key.bridge]
             rows.ports[key.name] = (row, bridge)
@@ -97,7 +98,7 @@ class ClearQueuesCommand(Command):
             port, _ = self._index.result.ports.get(name, (None, None))
             if port is not None and holds_queues(port):
                 self.api.db_clear("Port", port.uuid, "qos").run_idl(txn)
-        # Add a no-op, because ovs/db/idl.py does not increment next_cfg in an otherwise empty transaction.
+        # The library `ovs` does not increment next_cfg in an empty transaction, so add a dummy operation.
         txn.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
 
 

@@ -1,7 +1,7 @@
 """Read and write the QoS and Queue rows that implement bandwidth guarantees and rate limits.
 
-A port with queues has its own QoS row of type linux-htb. The other kernel devices on a bridge share one QoS
-row of type linux-noop. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
+A port with queues has its own QoS row of type linux-htb. Linux network devices without queues share one QoS
+row of type linux-noop per bridge. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ HTB_QOS_TYPE: Final = "linux-htb"
 """A port with queues has this QoS type. Queue N becomes class 1:N+1 of tc-htb(8)."""
 
 NO_QOS: Final = "no qos"
-"""This text describes the fault of a managed port whose `qos` column has been cleared."""
+"""This message reports that a port should have a QoS row, but its `qos` column is empty."""
 
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
 def row_owner(row: Any) -> Owner | None:
-    """Return the topology object that an OVSDB row belongs to, according to its external_ids.
+    """Read from a row's external_ids what vswitchctl created the row for, such as a VM interface.
 
     Return None if vswitchctl does not manage the row.
     """
@@ -92,7 +92,7 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
-    # The ports of a bridge share one linux-noop QoS row, so do not check that row for this port's queues.
+    # Skip another program's QoS row, and skip the shared linux-noop row, which has no queues to check.
     elif row_owner(qos) is None or qos.type == NOOP_QOS_TYPE:
         return
     elif row_owner(qos) != owner:
@@ -102,11 +102,11 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
 
 
 def holds_queues(row: Any) -> bool:
-    """Return whether Open vSwitch may have created tc queues on the device of a managed port.
+    """Return whether Open vSwitch may have created tc queues for a port that vswitchctl manages.
 
-    To delete the queues, the caller must first clear the port's `qos` column. Removing the port or changing
-    its QoS type to linux-noop (netdev_linux_set_qos) leaves the queues in place. An uplink would then keep an
-    obsolete rate limit.
+    To delete these queues, clear the port's `qos` column. Removing the port is not enough, and neither is
+    setting the QoS type linux-noop (netdev_linux_set_qos). Leftover queues would keep enforcing an old rate
+    limit.
     """
     qos = optional_value(row.qos)
     if row_owner(row) is None or row.interfaces[0].type:
@@ -118,7 +118,7 @@ class QosWriter:
     """Writes QoS and Queue rows into a transaction."""
 
     def __init__(self, transaction: Any, tables: Any, marked: Mapping[Owner, Any]) -> None:
-        """Create the writer. `marked` maps a bridge or port to the QoS row that vswitchctl created for it."""
+        """Prepare to write QoS rows in a transaction. `marked` holds vswitchctl's existing QoS rows."""
         self._transaction = transaction
         self._tables = tables
         self._marked = dict(marked)

@@ -38,9 +38,9 @@ def select(
 
 
 class ServedDatabase(NamedTuple):
-    """Describes one server's copy of a database.
+    """The status of a database on one OVSDB server, including its schema version.
 
-    `connected` is true if the server accepts writes. `version` is the version of the schema.
+    The server accepts writes only while `connected` is true.
     """
 
     remote: str

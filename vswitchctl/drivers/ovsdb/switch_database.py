@@ -57,7 +57,10 @@ class _Idl(ReplicaIdl):
         self._on_row = on_row
 
     def restart_fsm(self) -> None:
-        """Start replicating on a new connection. For a remote switch, discard the old rows first."""
+        """Synchronize the local copy of the database after connecting.
+
+        For a remote switch, discard the cached rows and download the whole database again.
+        """
         if self._far:
             for table in self.tables.values():
                 table.rows.clear()

@@ -18,7 +18,7 @@ from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.time_scale import scaled
 
 MAX_SERVERS_TRIED: Final = 3
-"""A transaction's timeout is divided by this number to get the wait before trying the next server.
+"""If servers do not reply, a transaction has time to try this many servers before it times out.
 
 A server can be connected but silent. For example, an OVSDB relay (ovsdb(7)) that has lost its upstream server
 accepts transactions for another 30 seconds without replying.
@@ -31,10 +31,7 @@ Retrying makes progress, because one of the competing clients succeeds each time
 """
 
 GRACE_TIMEOUT: Final = scaled(1.0)
-"""A caller waits this many seconds beyond a transaction's timeout.
-
-The extra time lets the connection's thread report a more precise error.
-"""
+"""After a transaction times out, the caller waits this many extra seconds for a precise error."""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
@@ -55,8 +52,8 @@ class Command(BaseCommand):  # type: ignore[misc]
 class DatabaseApi(Backend, API):  # type: ignore[misc]
     """Offers ovsdbapp's generic commands, such as `db_create` and `db_set`, for one database."""
 
-    # ovsdbapp would share one connection among all instances, but the daemon uses several databases.
-    # Overriding `ovsdb_connection` gives each instance its own connection.
+    # By default, all ovsdbapp API objects share one connection, but the daemon uses several databases.
+    # Redefining this attribute gives each API object its own database connection.
     ovsdb_connection: Any = None
 
     def __init__(self, client: Client) -> None:
@@ -130,7 +127,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         )
 
     def _attempt(self) -> idl.Transaction:
-        """Run the commands on the current replica, send their changes, and wait for the reply."""
+        """Make one attempt at the transaction: build it, send it to the server, and wait for the reply."""
         replica = self.ovsdb_connection.idl
         with self.ovsdb_connection.lock:
             txn = idl.Transaction(replica)
@@ -141,7 +138,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
                 txn.abort()
                 raise
             txn.commit()
-            # Free the request's memory now. For a large topology, the reply is as large as the request.
+            # Free the sent request now, to make room in memory for a reply that may be just as large.
             txn._operations = []
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
@@ -154,10 +151,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     def _wait_for_server(
         self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = float("inf")
     ) -> None:
-        """Wait for data from the server and process it. Stop waiting at the time `until`.
+        """Wait for data from the database server, and process the data.
 
-        If the transaction has timed out, raise Unreachable. If the server is still connected and has refused
-        an earlier attempt, raise that error (`refusal`) instead.
+        Raise Unreachable if the transaction has timed out. If the server is reachable but refused an earlier
+        attempt, raise the server's error instead.
         """
         client = self.ovsdb_connection
         is_lost = not (client.waits_for_reconnect or client.idl.in_step)

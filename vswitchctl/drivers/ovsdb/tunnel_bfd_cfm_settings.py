@@ -27,11 +27,10 @@ Nicira MAC address and do not interfere with other uses of 802.1ag on the LAN.
 
 
 def tunnel_down(status: Mapping[str, str]) -> bool | None:
-    """Return whether a tunnel has failed, according to Interface.bfd_status.
+    """Distinguish a failed tunnel from a tunnel that has never come up, using its BFD status.
 
-    - True means that the tunnel was up and is now down.
-    - False means that the tunnel has never been up.
-    - None means that the tunnel works, or that the port does not use BFD.
+    Return True if the tunnel has failed, and False if it has never come up. Return None if the tunnel is up
+    or does not use BFD.
     """
     return status.get("flap_count", "0") != "0" if status.get("forwarding") == "false" else None
 

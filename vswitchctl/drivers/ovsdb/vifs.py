@@ -15,10 +15,10 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
 DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
-"""Two keys that vswitchctl adds to the standard external_ids (ovs-vswitchd.conf.db(5)) of a VM's port.
+"""vswitchctl adds these keys to the external_ids (ovs-vswitchd.conf.db(5)) of a VM's interface.
 
-The first key stores the VM's name in libvirt. The second key stores the bridge and VLAN that the port had
-before vswitchctl took it over.
+DOMAIN_KEY stores the VM's name in libvirt. FORMER_KEY stores the bridge and VLAN that libvirt chose for the
+port, so that vswitchctl can restore them later.
 """
 
 
@@ -58,14 +58,14 @@ VLAN_MODES = ("access", "dot1q-tunnel", "native-tagged", "native-untagged", "tru
 def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
     """Return a copy of an Interface's external_ids with vswitchctl's keys added.
 
-    The keys identify the topology object that the interface belongs to, and the attached VM, if any.
+    The keys label the interface as managed by vswitchctl. If a VM is attached, they also identify the VM.
     """
     other_ids = {key: value for key, value in ids.items() if key not in (DOMAIN_KEY, FORMER_KEY)}
     return {**other_ids, OWNER_KEY: spec.owner.text, **(vif_ids(spec.vif) if spec.vif is not None else {})}
 
 
 def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
-    """Move the port that libvirt created for a VM from `bridge` to vswitchctl's bridge, `ours`.
+    """Take over a VM port that libvirt created, by moving the port to vswitchctl's bridge.
 
     Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have changed since
     the daemon read them.
@@ -90,10 +90,10 @@ def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> N
 
 
 def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
-    """Restore a port that libvirt created to its original bridge and VLAN, and return that bridge.
+    """Move a VM's port back to the bridge and VLAN where libvirt created it, and return that bridge.
 
-    Return None if the caller must delete the port instead. That is the case if libvirt did not create the
-    port, or if the original bridge or the device no longer exists.
+    Return None if libvirt did not create the port, or if that bridge or the network device is gone. The
+    caller must then delete the port.
     """
     (interface, *_) = row.interfaces
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")

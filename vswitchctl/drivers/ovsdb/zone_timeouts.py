@@ -53,7 +53,7 @@ def set_zone_timeouts(
         except TransactionRefused as refusal:
             reason = refusal.details or refusal.error
             raise ApplyError(f"the database at {remote} refused a change: {reason}") from refusal
-        except RowNotFound:  # Another program has just deleted a row, so the caller has to try again.
+        except RowNotFound:  # Another program has just deleted a row, so set the timeouts again later.
             return TimeoutResult(False, result.foreign_zones)
     return result
 
@@ -63,8 +63,8 @@ def _plan_transactions(
 ) -> tuple[list[list[Command]], TimeoutResult]:
     """Build one OVSDB transaction per datapath to set the timeouts of its conntrack zones.
 
-    The second return value says whether a later retry is needed, and lists the zones that other programs have
-    configured.
+    Return the transactions and a status. The status says whether a retry is needed. It also lists the zones
+    that were skipped because another program manages them.
     """
     transactions = []
     complete, foreign_zones = True, frozenset[int]()
@@ -99,11 +99,13 @@ class _Datapath:
         self._policy = policies.pop() if len(policies) == 1 else None
 
     def has_lost_policy(self) -> bool:
-        """Check whether ovs-vswitchd has lost the timeout policy, so that the zones must be recreated.
+        """Return whether ovs-vswitchd has lost the conntrack timeout policy of this datapath.
 
-        ovs-vswitchd discards the policies when the last bridge of a datapath is deleted, and does not apply
-        unchanged rows again (ct_zones_reconfigure in vswitchd/bridge.c). To detect this case, the policy's
-        external_ids list the bridges that existed when the policy was written.
+        ovs-vswitchd forgets the policy when the datapath's last bridge is deleted, and does not reload
+        unchanged rows (ct_zones_reconfigure in vswitchd/bridge.c).
+
+        vswitchctl therefore saves a list of the bridges with the policy. If all listed bridges are gone, the
+        policy counts as lost.
         """
         mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
@@ -125,7 +127,7 @@ class _Datapath:
             policy = api.db_create("CT_Timeout_Policy", **columns)
             yield policy
         elif any(getattr(policy, column) != value for column, value in columns.items()):
-            # Clear the columns first, because `db_set` would keep the old keys of a map.
+            # Clear the map columns before writing them, because `db_set` does not remove old keys.
             yield from (api.db_clear("CT_Timeout_Policy", policy.uuid, column) for column in columns)
             yield api.db_set("CT_Timeout_Policy", policy.uuid, **columns)
         if self._row is None:

@@ -116,10 +116,7 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 
 def _parse_message(value: Any) -> Any:
-    """Convert a JSON value to a JSON-RPC message. Raises ValueError if the value is invalid.
-
-    The library `ovs` reports an invalid message by returning the reason as a string.
-    """
+    """Convert a JSON value to a JSON-RPC message. Raises ValueError if the value is invalid."""
     message = jsonrpc.Message.from_json(value)
     if not isinstance(message, jsonrpc.Message):
         raise ValueError(message)
@@ -127,7 +124,7 @@ def _parse_message(value: Any) -> Any:
 
 
 class Session(jsonrpc.Session):  # type: ignore[misc]
-    """Extends the reconnecting session of the library `ovs` to use this module's `Connection`."""
+    """A JSON-RPC session that reconnects automatically and uses vswitchctl's faster connection class."""
 
     rpc: Any
     most = 0
@@ -144,14 +141,14 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
     def run(self) -> None:
         super().run()
         if self.rpc is not None and not isinstance(self.rpc, Connection):
-            # The base class has just created this connection and has not used it, so replacing it is safe.
+            # Replace the library's connection object with the faster version while it is still unused.
             self.rpc = Connection(self.rpc.stream, self.most)
 
 
 def adopt(session: jsonrpc.Session, most: int = 0) -> Session:
-    """Convert a new JSON-RPC session of the library `ovs` to a session with this module's fixes.
+    """Replace an unused JSON-RPC session of the library `ovs` with vswitchctl's faster version.
 
-    `most` limits the number of bytes that each connection may receive, and 0 means no limit.
+    The argument `most` is the maximum number of bytes to receive per connection, or 0 for no limit.
     """
     adopted = Session(session.reconnect, None, session.remotes)
     adopted.most = most

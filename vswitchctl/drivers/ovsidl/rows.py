@@ -31,19 +31,18 @@ _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupErr
 
 
 class PlainColumns(_Columns):  # type: ignore[misc]
-    """Stores the columns of an OVSDB row as plain Python values, such as strings and tuples.
+    """Stores the columns of an OVSDB row as plain Python values, to save memory.
 
-    The library `ovs` expects `Datum` objects, which need ten times the memory because they wrap each value in
-    an object and a dictionary. This class therefore creates them only on demand. Reading a column that is not
-    stored returns its default value.
+    The library `ovs` normally wraps each value in a `Datum` object, which needs ten times the memory. This
+    class creates a `Datum` only on demand. A missing column has its default value.
     """
 
     __slots__ = ("_received",)
 
     def __init__(self, table: Any, received: dict[str, Any]) -> None:
-        """Store a received row as bytes until it is first read. The bytes need only a fifth of the memory.
+        """Store a received row in serialized form, which needs only a fifth of the memory.
 
-        The dictionary `received` is emptied, so that memory is freed while a large update is processed.
+        The row is parsed when it is first read. The caller's dictionary is emptied to free its memory early.
         """
         super().__init__(table)
         self._received: bytes | None = marshal.dumps(received)
@@ -61,9 +60,9 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         return self._table.defaults[name] if value is self else value
 
     def _read(self, received: Mapping[str, Any]) -> None:
-        """Parse the columns of a received row, but postpone parsing large sets until they are read.
+        """Parse the columns of a received OVSDB row.
 
-        For example, the row of a topology has large sets of references to the objects in that topology.
+        A column that holds a large set is skipped, and is parsed only when it is first read.
         """
         for name, value in received.items():
             if (
@@ -75,7 +74,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
                 self._take(name, value)
-        # Discard the unparsed bytes only after parsing, because another thread may be reading the same row.
+        # Mark the row as parsed only now, so that other threads never read a half-parsed row.
         self._received = None
 
     def _take(self, name: str, value: Any) -> None:
@@ -146,14 +145,14 @@ _NOTHING: Mapping[str, Any] = {}
 
 
 class QuickRow(idl.Row):  # type: ignore[misc]
-    """An OVSDB row that is fast to read, because it skips the value conversions of the library `ovs`.
+    """A faster replacement for the OVSDB row class of the Python library `ovs`.
 
-    If the row has uncommitted changes, the library's normal code reads it instead.
+    Reading a column skips the library's slow value conversions, unless the row has uncommitted changes.
     """
 
     def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
         """Initialize the row. The dictionaries that track uncommitted changes are created on first use."""
-        # Setting attributes one by one saves memory: all rows then share their dictionary keys (PEP 412).
+        # Set the attributes one by one, so that Python stores their names only once for all rows (PEP 412).
         attributes = self.__dict__
         attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
         attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
@@ -187,7 +186,11 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         return [row for uuid in value if (row := rows.get(uuid)) is not None]
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Write a column. For speed, skip reading its old value, which only indexed tables need."""
+        """Write a column of the row.
+
+        The library `ovs` reads the old value first to update its indexes. For speed, this method skips that
+        step if the table has no indexes.
+        """
         replica = self._idl
         if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
             super().__setattr__(name, value)
@@ -196,7 +199,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
         try:
             datum = Datum.from_python(column.type, value, _reference)
         except error.Error:
-            super().__setattr__(name, value)  # The base class logs the invalid value.
+            super().__setattr__(name, value)  # The value is invalid, so let the base class log the error.
         else:
             replica.txn._write(self, column, datum)
 
@@ -230,11 +233,13 @@ def use_quick_rows() -> None:
 
 
 class QuickParser:
-    """A mixin that speeds up the OVSDB client class `Idl` by storing new rows unparsed.
+    """A mixin that speeds up the OVSDB client of the library `ovs`.
 
-    The server omits columns that have their default value (ovsdb-server(7)), and this mixin does not fill
-    them in. The mixin overrides two private methods of the library `ovs`. If a later version renames those
-    methods, the library's slower code runs instead.
+    New rows are parsed only when they are read. Default values, which the server omits (ovsdb-server(7)), are
+    not stored.
+
+    The mixin overrides two private methods of the library. If a later version renames them, the client still
+    works, but more slowly.
     """
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
@@ -245,7 +250,7 @@ class QuickParser:
             return bool(super()._Idl__row_update(table, row, row_json))  # type: ignore[misc]
         if not isinstance(row_json, dict):
             raise TypeError(f"the server sent an invalid row for table {table.name}: {row_json!r:.200}")
-        # Cache each table's column types and defaults, because `ovs` needs three lookups to find a type.
+        # Cache the table's column types and defaults, because looking them up in the schema is slow.
         if "defaults" not in vars(table):
             table.kinds = {name: column.type for name, column in table.columns.items()}
             table.refused = set[str]()
@@ -268,7 +273,7 @@ def _received(kind: Any, value: Any) -> Any:
         if _is_plain(kind.key, value):
             return value if kind.is_scalar() else (value,)
         if kind.key.type is UuidType and value[0] == "set":
-            # Sorting the UUID strings gives numeric order, because ovsdb-server writes them in lower case.
+            # The UUIDs can be sorted as strings, because ovsdb-server always writes them in lower case.
             return tuple(map(UUID, sorted([uuid for _, uuid in value[1]])))
     elif value[0] == "map" and all(
         _is_plain(kind.key, key) and _is_plain(kind.value, mapped) for key, mapped in value[1]

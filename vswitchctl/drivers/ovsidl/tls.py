@@ -138,7 +138,8 @@ _IDENTITY: ContextVar[Identity | None] = ContextVar("identity", default=None)
 class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
     """A TLS connection for the library `ovs` that verifies the server's name.
 
-    Open the connection inside a `with identity.shown():` block, which supplies the client certificate.
+    The connection needs a client certificate. To supply the certificate, open the connection inside the
+    context manager `Identity.shown`.
     """
 
     def __init__(self, connection: Any, name: str, status: int, is_server: bool = False) -> None:

@@ -17,19 +17,19 @@ HOST_MAY_WRITE: Final = {
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
 }
-"""The tables that a host may write to, each with the column that holds a row's host name.
+"""The tables that hosts may write to. Each table maps to the column that holds the host name.
 
-A host may insert or delete a row only if that name is the common name in its certificate. Updates are not
-allowed, and a host can never forge a row.
+A host may insert and delete only its own rows, and may not update rows. The common name in its certificate
+identifies the host, so rows cannot be forged.
 
-One race remains, because an OVSDB relay checks permissions against a copy of the database that may lag. Host
-A could therefore delete a row that host B has just inserted. Host B then writes the row again.
+The OVSDB relay checks these permissions against data that may be slightly out of date. Host A could therefore
+delete a row that host B has just inserted. Host B then writes the row again.
 """
 
 LISTENER: Final = "db:Listener,Root,remotes"
 """This value of --remote makes ovsdb-server read its listening address from a database row.
 
-An address on the command line could not have an RBAC role (ovsdb-server(1)).
+RBAC requires this, because a role for clients cannot be set on the command line (ovsdb-server(1)).
 """
 
 _SCHEMA: Final[dict[str, Any]] = {
@@ -41,8 +41,8 @@ _SCHEMA: Final[dict[str, Any]] = {
             "isRoot": True,
         },
         "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
-        # An empty RBAC_Role table forbids clients to write to the Listener database.
-        # A client with write access to the Listener database could change its own role.
+        # An empty RBAC_Role table makes this configuration database read-only for clients.
+        # Clients must not edit the server's configuration, or they could change their own RBAC role.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
     },
 }

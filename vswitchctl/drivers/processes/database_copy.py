@@ -25,7 +25,7 @@ DATABASE: Final = "vswitchctl"
 """The name of the OVSDB database in which vswitchctl stores topologies, as defined in its schema."""
 
 STAY_CONNECTED_REQUEST: Final = ("set_db_change_aware", [True])
-"""This request stops ovsdb-server from disconnecting when a database is added, removed or converted."""
+"""A client sends this request to stay connected when a database is added, removed or converted."""
 
 Schema = Mapping[str, Any]
 Rows = dict[str, dict[str, dict[str, Any]]]
@@ -135,9 +135,10 @@ def encode_record(value: Mapping[str, Any]) -> bytes:
 
 
 def _with_named_uuids(value: Any, names: Mapping[str, str]) -> Any:
-    """Replace the UUIDs in a column value with OVSDB "named-uuid" references.
+    """Rewrite the row references in a column, so that they stay valid when a backup is restored.
 
-    Restored rows get new UUIDs, so references to their old UUIDs would break.
+    Restored rows get new UUIDs. Each old UUID is therefore replaced with a symbolic name (an OVSDB
+    "named-uuid").
     """
     if not isinstance(value, list):
         return value

@@ -40,11 +40,11 @@ OVS_SCHEMAS: Final = (
     Path("/usr/share/openvswitch/vswitch.ovsschema"),
     Path("/usr/local/share/openvswitch/vswitch.ovsschema"),
 )
-"""Distributions install Open vSwitch's schema at the first path, and `make install` uses the second."""
+"""The paths of Open vSwitch's database schema after a package installation and after `make install`."""
 
 
 def system_ovs_running(settings: Settings) -> bool:
-    """Return whether the settings point to a running Open vSwitch that vswitchctl did not start.
+    """Return whether the configured Open vSwitch is running and was started outside vswitchctl.
 
     Only a Unix socket is tested. A server at a network address is assumed to be running.
     """
@@ -94,10 +94,9 @@ class Embedded:
         )
 
     def servers(self) -> tuple[Servers, ...]:
-        """Return the groups of processes that vswitchctl must keep running on this host.
+        """Return the services that vswitchctl must keep running on this host.
 
-        One group serves vswitchctl's database, and one is the private Open vSwitch. An unused group is
-        omitted.
+        The possible services are vswitchctl's database server and its own instance of Open vSwitch.
         """
         private = self._settings.ovs_remote == self._settings.private_ovs_remote
         return (
@@ -195,7 +194,7 @@ class Embedded:
         return None
 
     def check_purge(self) -> None:
-        """Raise Conflict if this host's database must not be deleted, because it is still in a cluster."""
+        """Prevent the deletion of a database that is still part of a cluster, by raising Conflict."""
         if self._intent.clustered:
             raise Conflict(
                 (
@@ -222,13 +221,12 @@ class Embedded:
         self._vswitchd.start()
 
     def _stop_vswitchd(self) -> None:
-        """Stop ovs-vswitchd with `exit --cleanup`, which deletes its datapath and devices.
+        """Stop ovs-vswitchd, and make it delete its datapath and network devices (`exit --cleanup`).
 
-        If that command fails, a signal stops the process.
+        If that command fails, stop the process with a signal.
 
-        A pidfile without a process shows that ovs-vswitchd has crashed. In that case, ovs-vswitchd is
-        restarted first, because the TAP devices of the netdev datapath are persistent and only ovs-vswitchd
-        knows them.
+        A crashed ovs-vswitchd is restarted first, so that it can clean up. The TAP devices of the userspace
+        datapath survive a crash, and only ovs-vswitchd can identify them.
         """
         if self._vswitchd.pid is None and self._vswitchd.pidfile.exists() and self._ovs_file.exists():
             self._start_ovs()

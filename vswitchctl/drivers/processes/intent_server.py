@@ -27,7 +27,7 @@ from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 GRACE_TIMEOUT: Final = scaled(5.0)
-"""The client waits this many seconds beyond a request's timeout, so that the server can report it."""
+"""The client waits this many extra seconds for the server to report that a request has timed out."""
 
 DATABASE_CONDITION: Final = [["name", "==", DATABASE]]
 
@@ -60,9 +60,9 @@ class IntentServer:
 
     @property
     def left_file(self) -> Path:
-        """Return the path at which the old database file is kept after this host leaves its cluster.
+        """Return the path where this host archives its database file when it leaves the cluster.
 
-        While that file exists, no new empty database is created.
+        While the archived file exists, vswitchctl refuses to start with a new, empty database.
         """
         return self.file.with_name(f"{self.file.name}.left-cluster")
 
@@ -85,10 +85,12 @@ class IntentServer:
 
     @property
     def gate(self) -> OvsDaemon:
-        """Return the OVSDB relay (ovsdb(7)) through which hosts outside the Raft cluster use the database.
+        """Return the OVSDB relay process (ovsdb(7)), which serves hosts outside the Raft cluster.
 
-        The relay uses RBAC to let each host write only its own rows. A separate process is needed because an
-        ovsdb-server trusts only one CA, and the Raft cluster has a different CA than the client hosts.
+        The relay uses RBAC to let each host write only its own rows.
+
+        Client hosts and Raft servers use different CAs. An ovsdb-server trusts only one CA, so the relay must
+        be a separate process.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -109,10 +111,11 @@ class IntentServer:
             self.open_gate()
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
-        """Check that this host has the free TCP ports and the certificates to join a database cluster.
+        """Check that this host is ready to join a database cluster. Raises UserError and Conflict.
 
-        `address` is where this host will listen for Raft connections. If `first` is true, this host is
-        creating the cluster, so a missing cluster CA is created. Raises UserError and Conflict.
+        The TCP ports must be free, and the certificates must be valid. `address` is this host's Raft address.
+
+        Set `first` on the first host of a new cluster. The method then creates the cluster's CA if necessary.
         """
         if self.daemon.pid is None or str(address) != self.address():
             check_can_listen(address)
@@ -279,11 +282,11 @@ class IntentServer:
         return row
 
     def wait(self, seconds: float, until: str, *rows: Mapping[str, Any]) -> bool:
-        """Wait until ovsdb-server reports a given status for vswitchctl's database.
+        """Wait for vswitchctl's database to reach or leave a status. Return False on a timeout.
 
-        Return False if `seconds` pass first. The status row in the built-in `_Server` database is compared
-        with `rows`, using the operator `until`, which is '==' or '!=' (RFC 7047 section 5.2.6). To wait until
-        the database no longer exists, pass '==' and no rows.
+        The arguments `until` and `rows` are passed to OVSDB's "wait" operation (RFC 7047 section 5.2.6). For
+        example, `wait(5, "==", {"connected": True})` waits up to 5 seconds for the database to connect to its
+        cluster. `wait(5, "==")` waits for the database to be removed.
         """
         wait = {
             "op": "wait", "table": "Database", "where": DATABASE_CONDITION,
@@ -302,9 +305,9 @@ class IntentServer:
 def check_can_listen(address: ServerAddress, *, may_come: bool = False) -> None:
     """Raise UserError or Conflict if a server cannot listen at `address`.
 
-    Set `may_come` to accept an IP address that is not configured yet, for example while the host boots. This
-    is safe because ovsdb-server retries until the address appears (reconfigure_remotes in
-    ovsdb/ovsdb-server.c, raft_run in ovsdb/raft.c).
+    While the host boots, the IP address may not be configured yet. Pass `may_come=True` to allow that case.
+    ovsdb-server retries until the address appears (reconfigure_remotes in ovsdb/ovsdb-server.c, raft_run in
+    ovsdb/raft.c).
     """
     family = socket.AF_INET6 if address.address.version == 6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as listener:

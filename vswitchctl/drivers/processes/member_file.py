@@ -20,11 +20,11 @@ If the entry has a schema, the transaction contains all rows of the database.
 
 
 def write_standalone(file: Path, member: Path) -> None:
-    """Convert the Raft log file `member` to the standalone database `file`, and verify the result.
+    """Convert a Raft log to a standalone database file, and verify the result. Raises UserError.
 
-    `ovsdb-tool cluster-to-standalone` has a bug before Open vSwitch 3.1.2 and 3.2 (ovsdb/ovsdb-tool.c, commit
-    5575539f6). If the schema was upgraded while the cluster was running, the tool keeps the old schema and
-    writes an unreadable file. This function detects that case and writes the file itself. Raises UserError.
+    This function works around a bug in `ovsdb-tool cluster-to-standalone`, which writes an unreadable file if
+    the cluster's schema has been upgraded. Open vSwitch 3.1.2 and 3.2 fix the bug (ovsdb/ovsdb-tool.c, commit
+    5575539f6).
     """
     run_tool("cluster-to-standalone", str(file), str(member))
     entries = _read_entries(member)
@@ -38,11 +38,11 @@ def write_standalone(file: Path, member: Path) -> None:
 def find_log_fault(member: Path) -> str:
     """Return the reason why ovsdb-server would reject this Raft log, or '' if the log is valid.
 
-    A full disk can leave a gap in a follower's Raft log. The follower keeps running, and only logs a message
-    when the write fails (raft_handle_append_entries in ovsdb/raft.c).
+    For example, entries can be missing after the disk was full, because a Raft follower keeps running after a
+    failed write (raft_handle_append_entries in ovsdb/raft.c).
     """
     fault = ""
-    for _ in range(2):  # Try twice, because the server may be in the middle of writing the last record.
+    for _ in range(2):  # Retry a failed check, because the server may be writing to the Raft log.
         try:
             run_tool("check-cluster", str(member))
         except UserError as error:

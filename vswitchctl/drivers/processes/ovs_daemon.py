@@ -62,10 +62,9 @@ class OvsDaemon:
         return self.unixctl or self.rundir / f"{self.program}.{self.pid}.ctl"
 
     def start(self) -> str:
-        """Start the daemon if it is not running, and wait until it is ready.
+        """Start the daemon if necessary, and wait until it is ready. Raises UserError on failure.
 
-        Return the last error that the daemon printed, if any. Raises UserError with that error if the daemon
-        does not start.
+        A daemon may print errors and still start. Return the last of these errors, or ''.
         """
         if self.pid is not None:
             return ""
@@ -124,7 +123,7 @@ class OvsDaemon:
 def start_database(daemon: OvsDaemon, socket: Path) -> None:
     """Start ovsdb-server, or restart it if its socket does not accept connections. Raises UserError."""
     if daemon.pid is not None and not answers(socket):
-        daemon.stop()  # The server is running, but its socket has been deleted.
+        daemon.stop()  # ovsdb-server must be restarted, because its socket has been deleted.
     problem = daemon.start()
     if not answers(socket):  # ovsdb-server keeps running even if it cannot create its socket.
         reason = problem or _last_problem(_read_log(daemon.log)) or "the process printed no error message"

@@ -18,13 +18,11 @@ SIGKILL_TIMEOUT: Final = scaled(10.0)
 
 
 def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
-    """Return the PID in a pidfile if that process is still running `program`, or else None.
+    """Return the PID from a pidfile, or None if the program is no longer running.
 
-    An unrelated process may have reused the PID, so the process's command line is checked. The command line
-    must name this pidfile in `--pidfile=` or `--pid-file=`. A Python program is recognized by its script or
-    module name instead.
+    An unrelated process may have reused the PID, so the process's command line is checked too.
 
-    `root` is prepended to the paths of the pidfile and of /proc, to inspect a host simulated in namespaces.
+    `root` is the root directory of the host. Set it to inspect a simulated host.
     """
     try:
         pid = int((root / pidfile.relative_to("/")).read_text())

@@ -14,5 +14,5 @@ MAX_BACKOFF: Final = 30.0
 
 
 def backoff(attempts: int) -> float:
-    """Return the seconds to wait after this number of failed attempts: 0, 1, 2, 4 and so on."""
+    """Return the delay before the next restart. Repeated attempts wait 0, 1, 2, 4 seconds and so on."""
     return 0.0 if attempts == 0 else min(2.0 ** min(attempts - 1, 10), MAX_BACKOFF)

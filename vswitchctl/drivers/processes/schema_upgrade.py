@@ -24,13 +24,13 @@ ROLE_CHECK_TIMEOUT = 2.0
 
 
 def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str]:
-    """Convert the database at `remote` to the schema in `schema_file`, if that schema is newer.
+    """Upgrade a running database to the schema in `schema_file`, if that schema is newer.
 
-    Return the database's previous schema version and the version in `schema_file`. Before a conversion, a
-    backup is written next to `file`.
+    A backup is first written next to the database file. Return the database's previous schema version and the
+    version in `schema_file`.
 
     Raises UserError if the database is too new for this release. Raises Unreachable if the server does not
-    reply or the cluster has no majority.
+    reply or the cluster has no quorum.
     """
     schema = json.loads(schema_file.read_text(encoding="utf-8"))
     wanted, served_schema = str(schema["version"]), read_schema(remote, DATABASE)
@@ -59,7 +59,7 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
         grant_roles(remote)
     elif current == wanted:
         # Ignore errors, because a database server must be able to start while its cluster has no quorum.
-        # The RBAC permissions are checked again at the next start.
+        # Any missing RBAC permissions are added the next time that the database server starts.
         with suppress(Unreachable, UserError):
             _complete_roles(remote)
     return current, wanted
@@ -70,6 +70,6 @@ def _complete_roles(remote: str) -> None:
     select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
     results = send_request(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
     tables = {row["table"] for row in results[0].get("rows", ())}
-    # Skip a database without RBAC permissions, because they are first written when a cluster is created.
+    # If the database has no RBAC permissions yet, do nothing: creating a cluster will add them.
     if tables and HOST_MAY_WRITE.keys() - tables:
         grant_roles(remote)

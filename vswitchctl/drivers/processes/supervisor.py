@@ -27,9 +27,9 @@ LOG = logging.getLogger(__name__)
 class Servers(NamedTuple):
     """A group of processes that are supervised together, such as ovsdb-server and ovs-vswitchd.
 
-    - `daemons()` returns the processes that must be running.
-    - `start(report)` calls `report` for each stopped process, and then starts the stopped processes. It may
-      raise VswitchctlError, OSError or subprocess.SubprocessError.
+    - `daemons` returns the processes that must be running.
+    - `start` restarts the stopped processes. Its argument is a callback that records each restart. Starting
+      may raise VswitchctlError, OSError or subprocess.SubprocessError.
     """
 
     name: str
@@ -75,8 +75,7 @@ class Supervisor:
         """Try once to start the supervised processes that are not running.
 
         Return an error message and the names of the processes that failed to start. Both are empty on
-        success. Pass the previous attempt's results as `known` and `failed`, so that an error is logged only
-        once.
+        success. Pass both values to the next call, so that a repeated error is logged only once.
         """
         try:
             self._servers.start(lambda daemon: None if known else self._record_restart(daemon))

@@ -1,7 +1,7 @@
-"""Run the supervisor, which restarts the ovsdb-server and ovs-vswitchd processes of `vswitchctl up`.
+"""Run the supervisor, a process that restarts ovsdb-server and ovs-vswitchd if they exit.
 
-The supervisor is a separate process. The supervised processes are therefore not children of the vswitchctl
-daemon, and keep running when the daemon exits.
+The supervisor watches only the processes that `vswitchctl up` started. It is separate from the vswitchctl
+daemon, so that Open vSwitch keeps running when the daemon exits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def supervisor_pid(settings: Settings) -> int | None:
 
 
 def has_supervisor_died(settings: Settings) -> bool:
-    """Return whether the supervisor has died and left its pidfile behind."""
+    """Return whether the process that supervises the Open vSwitch daemons has died unexpectedly."""
     return (settings.run_dir / "supervisor.pid").exists() and supervisor_pid(settings) is None
 
 
@@ -73,7 +73,7 @@ def main() -> None:
         for servers in Embedded(settings).servers():
             stack.enter_context(closing(Supervisor(servers, log))).start()
         os.read(stop_read, 1)
-    # Skip the final garbage collection to exit faster, because restarting vswitchctl waits for this exit.
+    # Skip Python's final garbage collection, because a slow exit would delay a restart of vswitchctl.
     gc.freeze()
 
 
