@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import mmap
 import re
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -63,7 +65,20 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
             for number in range(count):
                 client.write(lans("l", f"n{number}"), {})
 
+        def leave_room_for_a_small_record() -> None:
+            """Write until the last page of the Raft log has room for a commit record.
+
+            A full disk damages the log only if a large entry is lost and its small commit record still fits.
+            """
+            for number in range(200):
+                client.write(lans("l", f"padding{number}"), {})
+                time.sleep(0.05)  # The follower writes its log after the leader has replied.
+                if 300 < -third.file.stat().st_size % mmap.PAGESIZE < 1500:
+                    return
+            pytest.fail("the Raft log never had the required size")
+
         assert said(third) == ""
+        leave_room_for_a_small_record()
         with full(third.settings.state_dir):
             write(4)
             assert "would fail at its next start" in said(third) and "vswitchctl db compact" in said(third)
@@ -78,6 +93,7 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
         third.kill()
         third.embedded.up_intent()
 
+        leave_room_for_a_small_record()
         with full(third.settings.state_dir):
             write(4)
             third.kill()
