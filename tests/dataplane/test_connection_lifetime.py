@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,6 +13,7 @@ from tests.support.daemon.stack import until
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, find_missing_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.features.nat import standby_connections as nat_standby
@@ -89,6 +92,24 @@ def test_setting_timeouts_leaves_no_descriptor_open(switch) -> None:
     for zone in (2, 3, 3):
         switch.set_timeouts(zone)
     assert len(list(Path("/proc/self/fd").iterdir())) <= descriptors
+
+
+def test_the_driver_keeps_one_connection_while_zones_need_the_policy(switch) -> None:
+    with closing(OvsdbDriver(switch.remote)) as driver:
+        driver.read()
+        threads = set(threading.enumerate())
+        until(lambda: driver.set_zone_timeouts({"netdev": {1}}).complete, "the policy is set")
+        replica_threads = set(threading.enumerate()) - threads
+        assert replica_threads
+
+        switch.ovs.vsctl("del-br", "br0")
+        switch.add_bridge("br1")
+        until(lambda: driver.set_zone_timeouts({"netdev": {1, 3}}).complete, "the policy is set again")
+        until(lambda: switch.zones_with_long_timeout() == [1, 3], "the zones have the policy")
+        assert all(thread.is_alive() for thread in replica_threads)
+
+        driver.set_zone_timeouts({})
+        until(lambda: not any(thread.is_alive() for thread in replica_threads), "the connection is closed")
 
 
 def test_the_policy_of_another_program_stays(switch) -> None:

@@ -26,7 +26,7 @@ from vswitchctl.drivers.ovsdb.port_qos import NO_QOS, holds_queues
 from vswitchctl.drivers.ovsdb.queues import read_queues
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
-from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
+from vswitchctl.drivers.ovsdb.zone_timeouts import ZoneTimeouts
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import Unreachable
 from vswitchctl.memo import Latest, Steady
@@ -95,7 +95,7 @@ class OvsdbDriver:
         self._reader = RowReader()
         self._snapshot: Snapshot | None = None
         self._confirm_cfg = 0
-        self._pki_dir = pki_dir
+        self._zone_timeouts = ZoneTimeouts(remote, pki_dir)
         self._identity = Identity(pki_dir)
         self._database = SwitchDatabase(remote, on_change, self._reader.forget, timeout, self._identity)
         self._api = DatabaseApi(self._database)
@@ -260,10 +260,14 @@ class OvsdbDriver:
 
         `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
         """
-        return set_zone_timeouts(self._database.remote, zones, self._pki_dir)
+        with self._database.lock:
+            root = root_row(self._api.tables)
+            next_cfg = root.next_cfg if root and self.connected else 0
+        return self._zone_timeouts.assign(zones, next_cfg)
 
     def close(self) -> None:
-        """Close the database connection and stop its thread."""
+        """Close the database connections and stop their threads."""
+        self._zone_timeouts.close()
         self._database.close()
 
     def _progress(self) -> tuple[int, bool]:

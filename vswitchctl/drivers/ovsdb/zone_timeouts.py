@@ -7,7 +7,8 @@ a temporary connection.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Set
+import threading
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -35,26 +36,73 @@ WRITE_TIMEOUT: Final = scaled(10.0)
 _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UDP_TIMEOUT)
 
 
+class ZoneTimeouts:
+    """Assigns the timeout policy for NAT to conntrack zones. The class is thread-safe.
+
+    The database connection stays open while any zone needs the policy, so that a repeated check does not
+    download all zones again.
+    """
+
+    def __init__(self, remote: str | Callable[[], str], pki_dir: Path | None = None) -> None:
+        self._remote, self._pki_dir = remote, pki_dir
+        self._database: SwitchDatabase | None = None
+        self._lock = threading.RLock()
+
+    def assign(self, zones: Mapping[str, Set[int]], next_cfg: int = 0) -> TimeoutResult:
+        """Assign the timeout policy to the given conntrack zones, and remove it from all other zones.
+
+        `zones` is keyed by datapath type. The method first waits until it has received Open vSwitch's
+        configuration number `next_cfg`, so that it sees new bridges. Raises Unreachable and ApplyError.
+        """
+        with self._lock:
+            if self._database is None:
+                identity = Identity(self._pki_dir)
+                self._database = SwitchDatabase(
+                    self._remote, None, lambda _: None, WRITE_TIMEOUT, identity, TIMEOUTS_SCHEMA
+                )
+            try:
+                return _assign(self._database, zones, next_cfg)
+            finally:
+                if not zones:
+                    self.close()
+
+    def close(self) -> None:
+        """Close the database connection, if it is open."""
+        with self._lock:
+            if self._database is not None:
+                self._database.close()
+                self._database = None
+
+
 def set_zone_timeouts(
     remote: str, zones: Mapping[str, Set[int]], pki_dir: Path | None = None
 ) -> TimeoutResult:
-    """Apply vswitchctl's UDP timeouts to the given conntrack zones, and remove them from unlisted zones.
+    """Connect to the database, assign the timeout policy to the given zones, and disconnect."""
+    with closing(ZoneTimeouts(remote, pki_dir)) as timeouts:
+        return timeouts.assign(zones)
 
-    `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
-    """
-    database = SwitchDatabase(remote, None, lambda _: None, WRITE_TIMEOUT, Identity(pki_dir), TIMEOUTS_SCHEMA)
-    with closing(database):
-        database.require_contact()
-        with database.lock:
-            transactions, result = _plan_transactions(DatabaseApi(database), zones)
-        try:
-            for commands in filter(None, transactions):
-                database.commit(commands)
-        except TransactionRefused as refusal:
-            reason = refusal.details or refusal.error
-            raise ApplyError(f"the database at {remote} refused a change: {reason}") from refusal
-        except RowNotFound:  # Another program has just deleted a row, so set the timeouts again later.
-            return TimeoutResult(False, result.foreign_zones)
+
+def _assign(database: SwitchDatabase, zones: Mapping[str, Set[int]], next_cfg: int) -> TimeoutResult:
+    database.require_contact()
+    api = DatabaseApi(database)
+
+    def is_current() -> bool:
+        root = root_row(api.tables)
+        return not root or root.next_cfg >= next_cfg
+
+    with database.updated:
+        if not database.updated.wait_for(is_current, WRITE_TIMEOUT):
+            raise database.unreachable()
+    with database.lock:
+        transactions, result = _plan_transactions(api, zones)
+    try:
+        for commands in filter(None, transactions):
+            database.commit(commands)
+    except TransactionRefused as refusal:
+        reason = refusal.details or refusal.error
+        raise ApplyError(f"the database at {database.remote} refused a change: {reason}") from refusal
+    except RowNotFound:  # Another program has just deleted a row, so the caller has to try again.
+        return TimeoutResult(False, result.foreign_zones)
     return result
 
 
