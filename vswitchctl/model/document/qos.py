@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from decimal import Decimal
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import (
@@ -81,7 +82,7 @@ def _suggest_units(number: str, sizes: bool) -> str:
 
 def _parse_bits(value: str, units: Mapping[str, int]) -> int:
     number, unit = _split_number_and_unit(value, units)
-    bits = int(float(number) * units[unit])
+    bits = int(Decimal(number) * units[unit])
     if bits <= 0:
         raise ValueError("a rate must be above zero")
     return bits
@@ -114,7 +115,9 @@ def _parse_rate(value: Any) -> str:
             "a rate must be a whole number of kilobits per second, and at most 4294967295kbit; write a "
             f"valid rate such as {min(MAX_METER_VALUE, max(1, bits // 1000))}kbit"
         )
-    return "".join(_split_number_and_unit(_text(value), _BITS))
+    number, unit = _split_number_and_unit(_text(value), _BITS)
+    # Older hosts refuse rates such as 4.1mbit because of a rounding error, so store those rates in kilobits.
+    return number + unit if int(float(number) * _BITS[unit]) == bits else f"{bits // 1000}kbit"
 
 
 def _parse_burst(value: Any) -> str:
