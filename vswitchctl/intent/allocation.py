@@ -127,8 +127,8 @@ def allocate_zones(
 def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
-    NAT routers and interfaces that can migrate need the same zone on all hosts. Their host is the wildcard
-    EVERYWHERE. A router's name has the form 'routers/NAME'.
+    The host is the wildcard EVERYWHERE if the zone must be the same on all hosts. This applies to the
+    interfaces of VMs that can migrate, and to NAT routers. Routers are named 'routers/NAME'.
     """
     places = placement(topology)
     for end, interface in topology.endpoints().items():
@@ -212,10 +212,9 @@ class ResourceClaim(NamedTuple):
 
 
 def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """Return the conntrack zones that other topologies use, as (host, zone) pairs.
+    """Return the (host, conntrack zone) pairs in use by all topologies except the one named `but`.
 
-    `but` names the topology to exclude. `home` is that topology's default host, which appears in the result
-    as the placeholder HOME.
+    In the result, the host name `home` is replaced by the constant HOME.
     """
     zones = set()
     for stored in intent.values():
@@ -243,7 +242,7 @@ def claims(
             yield ResourceClaim(places.get(name, HOME), resource, f"nodes/{name}")
     for place, switch in remote_switches(topology).items():
         for bridge, session in switch.sessions.items():
-            # The daemon identifies bridges by name, so reserve a remote bridge's name on the daemon's host.
+            # Reserve a remote bridge's name on its managing host, where bridge names must be unique.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
     for end, place in _zone_users(topology):

@@ -288,10 +288,9 @@ def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[Resourc
 
 
 def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
-    """Return the key of the database row that reserves a resource on a host, or None.
+    """Find the database row that reserves a resource on a host, and return its key or None.
 
-    The same resource name can be reserved on several hosts. The keys are then (resource, 0), (resource, 1)
-    and so on.
+    A resource has one row per host. The rows have the keys (resource, 0), (resource, 1) and so on.
     """
     keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
     return next((key for key in keys if rows[key].columns["host"] == host), None)

@@ -57,7 +57,10 @@ def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed |
 
 
 def refuse_unconfirmed(waiting: Unconfirmed | None) -> None:
-    """Raise Conflict if a topology change is unconfirmed, because a new write would confirm it."""
+    """Raise Conflict if an earlier topology change is still waiting for the user's confirmation.
+
+    Without this check, a new write would silently make the earlier change permanent.
+    """
     if waiting is not None:
         name, until = waiting.topology, f"{waiting.until.astimezone():%H:%M:%S}"
         raise Conflict(
@@ -92,7 +95,7 @@ def start_confirmation_operations(
     """
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:
-        refuse_unconfirmed(waiting)  # Another generation would push the rollback target out of the history.
+        refuse_unconfirmed(waiting)  # The history must not lose the version needed for the rollback.
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
         "until": int((time.time() + seconds) * 1000),

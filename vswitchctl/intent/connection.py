@@ -51,9 +51,9 @@ The client probes a silent server after one interval, and disconnects after a se
 """
 
 ENTITIES_PER_SECOND = 300
-"""A transaction gets one extra second of timeout per this many objects, such as nodes and links.
+"""The write speed that is assumed when calculating the timeout of a transaction.
 
-A transaction usually writes 3,000 objects per second.
+The unit is topology objects, such as nodes and links, per second. The real speed is usually 3,000.
 """
 
 TransactionCallback = Callable[[float, bool], None]

@@ -17,10 +17,10 @@ from vswitchctl.intent.tables import Table
 
 @cache
 def keys_without_column(table: Table) -> dict[str, Any]:
-    """Return the names of the settings for which a table has no dedicated column.
+    """Return the names of the settings that have no column in a database table.
 
-    The result can be passed to pydantic's `model_dump` as `include`. A nested setting, such as an option
-    under `log`, is included if the column of its parent cannot store it.
+    Nested settings, such as the options under `log`, are checked individually. The result has the format of
+    the `include` argument of pydantic's `model_dump`.
     """
     stored_elsewhere = {*table.constant, *table.in_parent, *(held.attribute for held in table.holds)}
     keys: dict[str, Any] = {}

@@ -28,10 +28,10 @@ LOAD_TIMEOUT = scaled(120.0)
 
 
 READ_METHODS = frozenset({"read", "migrations"})
-"""If the whole database cannot be loaded, these methods read only this host's topologies."""
+"""The read methods that fall back to this host's topologies if the full database is unavailable."""
 
 WRITE_METHODS = frozenset({"write", "write_entities"})
-"""The methods in this set return only after the written topology has reached this host's own replica."""
+"""The methods that write a topology, and then wait until the local replica has the change."""
 
 
 class FullReplica:
@@ -40,9 +40,9 @@ class FullReplica:
     def __init__(
         self, own: IntentDatabase, connect: Callable[[], IntentDatabase], idle: float = IDLE_TIMEOUT
     ) -> None:
-        """Create the proxy without loading the full replica.
+        """Create the proxy. The full database is not loaded until it is needed.
 
-        `own` is the partial replica from which this host is configured. A write returns only after `own` has
+        `own` is the replica that contains only this host's topologies. Each write waits until `own` has
         received the change.
         """
         self._own = own
@@ -101,8 +101,8 @@ class FullReplica:
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:
             hosts = dict(database.hosts())
-        # For this host, show the ID of the database from which the host receives its configuration.
-        # The full replica may be connected to a different server.
+        # Take this host's database ID from the replica that configures this host (`_own`).
+        # The replica of the whole database may be connected to a different server.
         if self._own.host in hosts:
             hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
         return hosts
@@ -119,7 +119,7 @@ class FullReplica:
 
     @contextmanager
     def _known(self) -> Iterator[IntentDatabase]:
-        """Provide the full replica, or this host's partial replica if the full replica cannot be loaded."""
+        """Provide a replica of all topologies if possible, or else of only this host's topologies."""
         with self._use_full_replica() as database:
             yield self._own if self._own.cut_off and not database.loaded else database
 
@@ -165,5 +165,5 @@ class FullReplica:
 Database = IntentDatabase | FullReplica
 """A database client that can access every topology.
 
-A host that does not share its database needs no second replica, and uses `IntentDatabase` directly.
+A standalone host uses `IntentDatabase` directly, because its replica already contains all topologies.
 """

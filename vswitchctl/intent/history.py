@@ -62,9 +62,9 @@ NOUNS: Final = {
 }  # fmt: skip
 
 MAX_SOURCE_LOOKUPS: Final = 1000
-"""The maximum number of source locations (file and line) that are looked up one by one.
+"""The threshold above which a topology's 'file:line' locations are copied into a dictionary.
 
-If more locations are needed, it is faster to copy all of them into a dictionary first.
+For many lookups, creating the dictionary is faster than finding each location separately.
 """
 
 MAX_SUMMARY_ITEMS: Final = 4
@@ -98,10 +98,10 @@ def outline_of(topology: Topology) -> Form:
 def forms_of(
     change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
 ) -> tuple[Form, Form]:
-    """Return the topology before and after a change, as dictionaries of only the changed objects.
+    """Return two dictionaries with the old and the new values of a topology's changed objects.
 
-    `ordered` names the sections, such as 'nodes', whose order an undo must restore. For these sections, the
-    dictionaries also list the names of the unchanged objects.
+    `ordered` lists topology sections, such as 'nodes'. These sections also include the names of unchanged
+    objects, so that an undo can restore the original order.
     """
     return (
         _reduced_form(change, before.topology, _old_sources(change, before), ordered),
@@ -126,8 +126,8 @@ def _reduced_form(
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
         dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
-        # Placeholders record the positions of the unchanged objects.
-        # The placeholders are equal before and after the change, so they never appear in a patch.
+        # Represent each unchanged object by the placeholder True, to record the order of the objects.
+        # A placeholder never changes, so it never appears in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
         form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
     return form
@@ -147,10 +147,9 @@ def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
 
 
 def _with_lan(node: Form) -> Form:
-    """Return a node from the history with its `lan` setting converted to the current format.
+    """Convert the `lan` setting of an uplink from its stored format. Other nodes are unchanged.
 
-    Only uplink nodes are converted. An uplink that was stored before schema 1.21 has no `lan` setting, and is
-    treated as being on a separate LAN.
+    Uplinks had no `lan` setting before schema 1.21. Each of those older uplinks gets its own LAN.
     """
     return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
 
@@ -186,7 +185,10 @@ def _create_merge_patch(
 
 
 def _has_order(path: tuple[str, ...]) -> bool:
-    """Return whether the key order at `path` matters, as it does for sections and a node's interfaces."""
+    """Return whether the dictionary at `path` must keep the order of its keys.
+
+    The order matters in top-level sections, such as 'nodes', and in the interfaces of a node.
+    """
     match path:
         case ("topology", _):
             return True
@@ -221,9 +223,9 @@ def _apply_merge_patch(target: Any, patch: Any) -> Any:
 
 
 def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Patch:
-    """Return the patch that undoes a change.
+    """Return the patch that undoes a topology change.
 
-    `old` and `new` must come from a call of `forms_of` with the same argument `ordered`.
+    Create `old` and `new` with `forms_of`, and pass the same value of `ordered` to both functions.
     """
     patch = create_patch(new, old)
     incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
@@ -232,9 +234,10 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
 
 
 def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> Patch:
-    """Update the latest undo patch after an edit that only moved objects to different lines or files.
+    """Extend the undo patch `former` so that it also restores the old 'file:line' locations.
 
-    `former` is the existing undo patch. `before` is the stored topology before the edit.
+    This is needed after an edit that only moves definitions within the topology files. `before` is the
+    topology before that edit.
     """
     if former["merge"].get("sources", {}) is None:
         return former

@@ -46,7 +46,7 @@ class StoredHistory:
         )
 
     def back(self, number: int) -> Patch:
-        """Return the patch that restores generation `number` from the generation after it."""
+        """Return the patch that turns version `number + 1` of the topology back into version `number`."""
         return decode_patch(self.rows[number].back)
 
     def form(self, now: Form, number: int) -> Form:
@@ -165,7 +165,7 @@ def prune_history_operations(tables: Any, most: int) -> Iterable[Operation]:
     rows = [row for row in tables[HISTORY].rows.values() if row.destroyed]
     rows.sort(key=lambda row: row.destroyed)
     for row in rows[: max(0, len(rows) - most)]:
-        # Match on the deletion time, so that the history survives if the topology was just created again.
+        # Delete the history only if no other client has recreated the topology in the meantime.
         where = [["_uuid", "==", _uuid(row)], ["destroyed", "==", row.destroyed]]
         yield {"op": "delete", "table": HISTORY, "where": where}
 

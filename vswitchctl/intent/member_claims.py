@@ -31,20 +31,20 @@ TAKEOVER_TIMEOUT = scaled(10.0)
 
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
 _NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
-"""Penalty points decide which of two conflicting VM NICs is accepted.
+"""The penalties that rank two conflicting VM NICs. The NIC with the lower total wins.
 
-A NIC gets points if it uses another VM's name, address or conntrack zone, or if the wrong host reports it.
-`topology/members.py` refuses the NIC with more points.
+A NIC is penalized for using another VM's name, address or conntrack zone, or for being reported by the wrong
+host. `topology/members.py` rejects the losing NIC.
 """
 
 _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """An attempt to take over a VM from a host that seems to have failed.
+    """An attempt by one host to take over a VM from another host that seems to have failed.
 
-    `host` makes the attempt, and `holder` is the host that owns the VM now. If the VM passes to a third host
-    in the meantime, the timeout for disputing the attempt starts again.
+    `holder` is the VM's current owner, and `host` wants to become the owner. The current owner has a limited
+    time to object. That time starts again if the owner changes.
     """
 
     topology: str
@@ -55,10 +55,11 @@ class Takeover(NamedTuple):
 
 
 class TakeoverClock:
-    """Tracks the waiting period before a host may take over a VM from a failed host.
+    """Tracks how long a host must wait before it may take over a VM from a failed host.
 
-    The period starts when this daemon first sees the takeover attempt. The callback `wake_after` then
-    receives the length of the period in seconds. Callers must hold the database connection's lock.
+    The wait starts when this daemon first sees the takeover attempt. The clock then calls
+    `wake_after(seconds)` to schedule a check at the end of the wait. Callers must hold the database
+    connection's lock.
     """
 
     def __init__(self) -> None:
@@ -67,9 +68,9 @@ class TakeoverClock:
         self._previous: dict[Takeover, float] | None = None
 
     def begin_round(self) -> None:
-        """Start a new pass over the pending attempts to take over VMs from failed hosts.
+        """Discard the timers of VM takeovers that are no longer pending.
 
-        The timer of an attempt is discarded if the previous pass did not look it up with `due_at`.
+        A takeover counts as pending if it was passed to `due_at` since the last call of this method.
         """
         self._previous, self._due = self._due, {}
 
@@ -89,10 +90,11 @@ class TakeoverClock:
 
 
 class Claims:
-    """Validates the VM NICs that hosts report for one topology, and ranks them to resolve conflicts.
+    """Validates the VM NICs that hosts report for a topology, and resolves conflicts between them.
 
-    `hosts` lists the topology's hosts. An empty list allows every host. `local_nics` holds the local host's
-    NICs in all topologies, and is used to detect remote hosts that falsely report these NICs.
+    `hosts` lists the hosts that may report NICs. An empty list allows every host.
+
+    `local_nics` contains all VM NICs on this host. It is used to detect false reports from other hosts.
     """
 
     def __init__(
@@ -120,13 +122,13 @@ class Claims:
             self._rank_hosts(domain_rows, self.holders[domain])
         self._rank_conflicts()
         self.rows = sorted(self._penalties, key=lambda row: (self._penalties[row], row.since, row))
-        """The valid reports of VM NICs, sorted so that the winner of a conflict comes first."""
+        """The valid VM NICs in order of priority. If two NICs conflict, the first NIC wins."""
 
     def members(self) -> tuple[Member, ...]:
-        """Return the reported VM NICs to add to the topology.
+        """Return the VM NICs to add to the topology.
 
-        If two NICs conflict, the loser gets a higher sequence number (`since`), so that it sorts after the
-        winner.
+        Conflicts between NICs are later decided by the lowest `since` value. This method therefore raises
+        `since` for each NIC that should lose.
         """
         return tuple(
             row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
@@ -158,10 +160,9 @@ class Claims:
         return not self._hosts or host in self._hosts
 
     def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
-        """Lower the priority of a VM's NIC reports that do not come from the host that owns the VM.
+        """Lower the priority of a VM's NICs unless they were reported by the VM's owner, host `holder`.
 
-        `holder` is the host that owns the VM. A different host may add a NIC only after the VM has migrated
-        there.
+        Another host may add a NIC to the VM only after the VM has migrated to that host.
         """
         held = {row.mac: row for row in rows if row.host == holder}
         for row in rows:
@@ -192,9 +193,9 @@ class Claims:
         return hosts
 
     def _rank_conflicts(self) -> None:
-        """Lower the priority of each NIC that uses the address, name or conntrack zone of another VM.
+        """Lower the priority of NICs that use an address, name or conntrack zone reserved by another VM.
 
-        The priority is lowered only if that VM has reserved the value and still uses it.
+        A reservation is ignored if its VM no longer uses the reserved value.
         """
         users = defaultdict[str, list[Member]](list)
         for row in self._penalties if self._notes.locks else ():
@@ -239,10 +240,9 @@ def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
 
 
 def _impersonation_error(row: Member, local_nics: Mapping[tuple[str, str], Member]) -> str:
-    """Return an error message if a remote host falsely reports a NIC of a local VM, or else ''.
+    """Return an error message if another host reports wrong data about a local VM's NIC, or else ''.
 
-    A report is false if it puts the NIC in a different topology than the local host does, or spells the
-    libvirt domain differently.
+    The reported topology and libvirt domain must exactly match this host's own record of the NIC.
     """
     local = local_nics.get((row.domain.lower(), row.mac), row)
     if local.host == row.host or (local.topology, local.domain) == (row.topology, row.domain):

@@ -1,4 +1,7 @@
-"""Background work for libvirt networks: define them, report their NICs, set MTUs and publish leases."""
+"""Run the background tasks for libvirt networks.
+
+The tasks define the networks, report the attached VM NICs, set MTUs and publish DHCP leases.
+"""
 
 from __future__ import annotations
 

@@ -262,10 +262,10 @@ def _check_address_range(
 
 
 def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
-    """Warn if an endpoint in a NAT router's outside network cannot reach the inside networks.
+    """Warn if an endpoint outside a NAT router cannot reach the networks behind the router.
 
-    The endpoint's host needs an uplink to the outside network, because only hosts with that uplink have the
-    NAT connection state.
+    This happens if the endpoint's host has no uplink to the router's outside network. Only hosts with an
+    uplink to that network track the NAT connections.
     """
     shared = group_routers_by_outside_network(subject.topology)
     if not shared or not subject.topology.hosts:

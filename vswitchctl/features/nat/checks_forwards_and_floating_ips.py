@@ -172,8 +172,7 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
             continue
         first, last = forward.ports
         port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
-        # The existing port ranges are sorted and do not overlap.
-        # It is enough to compare the new port range with the last range that starts at or before its end.
+        # The list of port ranges is sorted and has no overlaps, so one comparison finds a clash.
         position = bisect_right(port_ranges, last, key=itemgetter(0))
         clash = port_ranges[position - 1] if position else None
         if clash is not None and first <= clash[1]:

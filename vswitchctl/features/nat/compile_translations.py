@@ -99,9 +99,9 @@ class LanAddresses(NamedTuple):
 
 
 class NatPlan:
-    """The compiled NAT rules of all routers, before OpenFlow port numbers are filled in.
+    """The compiled NAT rules of all routers, without OpenFlow port numbers.
 
-    The argument `here` contains the names of this host's bridges.
+    `here` lists the names of this host's bridges.
     """
 
     def __init__(
@@ -152,9 +152,9 @@ class NatPlan:
         )
 
     def at(self, bridge: str, hops: Mapping[str, list[NatHop]]) -> Iterator[SwitchNat]:
-        """Yield the routers for which the given bridge performs NAT.
+        """Yield the NAT configuration of each router on one bridge.
 
-        `hops` maps each router name to the upstream next hops that the bridge reaches.
+        `hops` gives the upstream next hops of each router, as seen from this bridge.
         """
         for network, bridges in self._entries.items():
             for name, router in self._routers_by_network[network].items() if bridge in bridges else ():
@@ -214,7 +214,7 @@ def _inside_prefixes(
     outer_network = topology.networks[router.outside or ""]
     routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]
     subnets = [(text, False) for name in router.networks for text in topology.networks[name].subnets]
-    # If a route and a subnet have the same prefix, the subnet decides whether the prefix is outside.
+    # Subnets come after routes, so that a subnet overrides a route with the same prefix.
     is_outside = {
         prefix: outside
         for text, outside in (*routes, *subnets, *((text, True) for text in outer_network.subnets))
@@ -223,7 +223,7 @@ def _inside_prefixes(
     is_outside |= {IPv4Network(prefix): True for prefix in outer_prefixes}
     inside: list[IPv4Network] = []
     for prefix in sorted(is_outside, key=lambda prefix: (prefix.network_address, prefix.prefixlen)):
-        # The inside prefixes are sorted and disjoint, so at most one of them can contain the new prefix.
+        # A binary search is enough, because the prefixes in `inside` are sorted and do not overlap.
         position = bisect_right(inside, prefix.network_address, key=attrgetter("network_address"))
         covered = position > 0 and prefix.subnet_of(inside[position - 1])
         if covered and is_outside[prefix]:
@@ -234,9 +234,9 @@ def _inside_prefixes(
 
 
 def _split_at_gateways(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
-    """Split an address range so that each gateway address forms a separate range.
+    """Split an address range around the gateway addresses, which have their own routing flows.
 
-    A gateway address has its own flows in the routing table.
+    For example, a gateway at .5 splits the range .1-.9 into .1-.4, .5 and .6-.9.
     """
     first = addresses.first
     for gateway in sorted(address for address in gateways if address in addresses):
@@ -256,9 +256,9 @@ def _assign_hosts(
     paths: Mapping[str, Forwarding],
     here: Collection[str],
 ) -> SwitchNat:
-    """Decide which host translates each floating IP of a router, and return the updated router.
+    """Assign each floating IP of a router to a host, and return the updated router.
 
-    The decision is needed only if the outside network is on a physical LAN that several hosts share.
+    The assignment is needed only if several hosts connect the router to the same physical LAN.
     """
     lans = links.lans.get(network, {})
     declared = topology.routers[router.owner.entity.removeprefix("routers/")]

@@ -121,9 +121,9 @@ def source_nat_routers(intent: Intent) -> Iterator[ExhaustedRouter]:
 
 
 def report_exhaustion(routers: Iterable[ExhaustedRouter]) -> Detection:
-    """Return an event for each router that has no free NAT port.
+    """Create an event for each router that has run out of NAT ports.
 
-    The result contains no warnings for `vswitchctl doctor`, because the health monitor already supplies them.
+    The health monitor separately reports these routers to `vswitchctl doctor`.
     """
     return Detection(events={("nat", router.topology, router.router): _event(router) for router in routers})
 

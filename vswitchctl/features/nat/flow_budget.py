@@ -43,7 +43,7 @@ def _measure_forwards(topology: Topology) -> Usage:
             network_flows[router.outside or ""] += flows
     if not forward_flows:
         return Usage()
-    # Every bridge where frames enter the outside network has its own copy of the port forwarding flows.
+    # Count the port forwarding flows once per bridge, because each ingress bridge has a copy.
     links, hosts = wires(topology), placement(topology)
     host_flows = Counter[str | None]()
     for network, flows in network_flows.items():

@@ -40,10 +40,10 @@ MIN_CONNECTIONS: Final = 256
 """A router with fewer connections than this cannot have run out of NAT ports."""
 
 REMAINING_SHARE: Final = 0.9
-"""An exhausted NAT pool counts as full until its connections fall below this fraction of the peak.
+"""A full NAT pool has recovered when its connection count falls below this fraction of its peak.
 
-The peak is the highest connection count seen during the drops. Without this threshold, the pool would look
-healthy between the clients' retries.
+The peak is measured while the pool is dropping connections. A pause in the drops does not prove a recovery,
+because clients wait between retries.
 """
 
 
@@ -60,14 +60,14 @@ class NatUsage(NamedTuple):
 
 
 class NatJudge:
-    """Decides whether a router's NAT is full, from its recent drops and its number of connections."""
+    """Uses packet drops and connection counts to decide whether a NAT router is out of capacity."""
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """The highest connection count of each router since the router began to drop connections.
+        """The peak connection count of each router that is dropping connections.
 
-        The value is 0 if the router hit its connection limit. No peak is needed then, because the router
-        recovers when its count falls below the limit.
+        The peak is used to detect when the router recovers. If a router hit its connection limit, the limit
+        is used instead, and the value here is 0.
         """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:

@@ -22,8 +22,8 @@ class Candidate(NamedTuple):
 class SharedRouter(NamedTuple):
     """A NAT router that can fail over between hosts.
 
-    `order` lists the hosts by priority, and the first live host performs NAT. The floating IPs in `floating`
-    are an exception. Each of them is translated on the host of its target interface.
+    `order` lists the hosts by priority. The first live host performs source NAT and port forwarding.
+    `floating` lists the floating IPs that are always translated on the same host as their target.
     """
 
     name: str
@@ -53,11 +53,12 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
 
 
 def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """Return the host from which this host must copy NAT connections, or '' if no copy is needed.
+    """Return the host from which to copy NAT connections, or '' if this host needs no copy.
 
-    Normally, only the first standby host copies connections, and its source is the active gateway host. If
-    this host has just become active (`taken`), its source is the previously active host. That host is the
-    next live host in the failover order.
+    The first standby host copies from the active gateway host. Other standby hosts copy nothing.
+
+    `taken` means that this host has just become active. It then copies from the host that it replaces, which
+    is the next live host in `order`.
     """
     position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
     if position is None:

@@ -24,8 +24,8 @@ from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_D
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
 """The OpenFlow tables whose counters provide the NAT metrics.
 
-Table nat_out_done is included because it counts the packets for which no NAT port was free. As a side effect,
-the first packet of an outbound FTP or TFTP connection is counted twice.
+Table nat_out_done is needed to count the packets that found no free NAT port. A known drawback is that the
+metrics count the first packet of an outbound FTP or TFTP connection twice.
 """
 
 DROPPED = "dropped"
@@ -36,9 +36,9 @@ _KINDS = (
     (FORWARD_RULE, "forward"),
     (FLOATING_RULE, "floating"),
 )
-"""The ranges of rule numbers that identify the kind of NAT in a flow cookie.
+"""The first rule number of each kind of NAT, in descending order.
 
-Each entry gives the start of a range. The highest range comes first.
+A flow's cookie contains a rule number, so this table shows which kind of NAT the flow performs.
 """
 
 

@@ -65,9 +65,9 @@ class Translations(NamedTuple):
 
 
 def _control_port(connection: Connection) -> int | None:
-    """Return the control port of an FTP or TFTP data connection, or None for any other connection.
+    """Return the control port of an FTP or TFTP data connection, or None for other connections.
 
-    A data connection stays valid while a NAT rule allows a control connection between the same two addresses.
+    NAT rules do not list data ports, so the caller checks the control port against the rules instead.
     """
     if connection.mark >> HELPER_MARK_BIT & 1:
         for helper in HELPERS:

@@ -26,9 +26,9 @@ class Placement(NamedTuple):
 
 
 def placements(topology: Topology, ports: Mapping[tuple[str, str], int]) -> dict[Address, Placement]:
-    """Return what each outside NAT address is assigned to, and which uplinks carry its traffic.
+    """Map each outside NAT address to its purpose, such as a floating IP, and to its uplinks.
 
-    `ports` contains the OpenFlow port numbers, keyed by (bridge, connected node).
+    `ports` maps (bridge, connected node) to an OpenFlow port number.
     """
     uplinks = {
         network: frozenset(

@@ -85,8 +85,8 @@ class NatStandby(Worker, Watcher):
         settled, needs_retry, is_standby = set[Owner](), False, False
         for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
-            # A standby host that becomes active keeps the connections that it copied from the failed host.
-            # The new active host does not copy from the next standby host, whose data may be older.
+            # When a standby host becomes active, it uses the NAT connections that it has already copied.
+            # Copying again from another standby host could bring in older data.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
@@ -95,9 +95,9 @@ class NatStandby(Worker, Watcher):
             if is_active:
                 self._copies.pop(owner, None)
                 needs_retry |= not done
-                # A host that has just started has no heartbeat from the previously active host yet.
-                # A takeover is complete only after the NAT connections have been copied.
-                # The last host in the failover order does not wait, because it has no host to copy from.
+                # Mark a failover as complete only after the NAT connections have been copied.
+                # A newly started host must wait for a heartbeat to learn which host to copy from.
+                # The lowest-priority host has no host to copy from, so it completes a failover at once.
                 if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
                     settled.add(owner)
             is_standby |= bool(source) and not is_active

@@ -27,10 +27,10 @@ Polling is necessary because the daemon is not notified if another program chang
 
 
 def zones_with_nat(intent: Intent, host: str) -> set[int]:
-    """Return the conntrack zones that need the longer UDP timeout because their topology uses NAT.
+    """Return the conntrack zones of this host's topologies that use NAT.
 
-    Only topologies that involve this host count. The zones of their VMs on other hosts are included, so that
-    a zone is ready before its VM migrates here.
+    These zones need a longer UDP timeout. The zones of VMs on other hosts are included, so that the timeout
+    is already set if a VM migrates here.
     """
     return {
         zone
@@ -53,8 +53,8 @@ class NatTimeouts(Worker, Watcher):
         self._next_check = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker after each reconcile pass."""
-        if pass_changes.flows:  # Check the timeouts at once, because the pass may have created a bridge.
+        """Wake the UDP timeout worker each time the daemon has reconciled the host."""
+        if pass_changes.flows:  # A bridge may be new, so check the UDP timeouts now.
             self._next_check = 0.0
         self.wake()
 

@@ -69,8 +69,8 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
 
     for view in views:
         end, bridge = places(view.topology).get((view.network, view.mac), ("", ""))
-        # A learned MAC table entry proves a duplicate only on the endpoint's own bridge.
-        # Other bridges may have learned the MAC address before the endpoint was declared or moved.
+        # Ignore MAC table entries that were learned on a bridge other than the endpoint's bridge.
+        # An entry on another bridge may date from before the endpoint was added or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
             yield DuplicateMac(end, view, intent[view.topology].source(f"interfaces/{end}"))
 

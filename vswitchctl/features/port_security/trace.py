@@ -71,7 +71,7 @@ def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
 
 
 def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str = "") -> str:
-    if field not in fields:  # The kernel's datapath reports only the fields that the flows examined.
+    if field not in fields:  # The kernel datapath omits header fields that no flow examined.
         return f"endpoint {source.end} may not send from this IP address"
     if claimed_in:
         reason = f"endpoint {source.end} may not claim IP address {fields[field]} in {claimed_in}"

@@ -27,9 +27,10 @@ queues.
 
 
 def may_be_kernel(bridge: Bridge) -> bool:
-    """Return whether a bridge may use the kernel datapath.
+    """Return whether a bridge might run on the kernel datapath.
 
-    Only the host can resolve 'datapath: auto', so `features/qos/plan.py` checks the bridge again on the host.
+    With 'datapath: auto', the actual datapath depends on the host. `features/qos/plan.py` therefore repeats
+    the check on the host.
     """
     return bridge.datapath != "netdev"
 

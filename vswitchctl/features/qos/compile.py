@@ -127,10 +127,10 @@ def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> l
 def _links_to_limits(
     plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
-    """Find the inter-switch ports through which flooded frames may reach a rate-limited endpoint.
+    """Find the ports that may flood frames towards a rate-limited endpoint on another bridge.
 
-    The result maps (bridge, network) to all ports that flood to other switches. A pair is included only if an
-    endpoint of that network is on another bridge and has an inbound rate limit.
+    Only inbound rate limits count. The result maps each affected (bridge, network) pair to all of its ports
+    that flood to other switches.
     """
     if not receivers:
         return {}

@@ -59,7 +59,7 @@ def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
     return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
 
 
-# The trace shows packet rate limits together with bit rate limits, so their tables need no separate stage.
+# The tables for packet/s limits are omitted, because the trace shows packet/s and bit/s limits together.
 HOOKS = TraceHooks(
     stages=(StageDefinition("switch", (STORM, UNKNOWN_STORM, QOS_FROM, QOS_TO), _limit_stages),)
 )

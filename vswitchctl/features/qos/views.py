@@ -29,9 +29,10 @@ METER_SLOT_KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
-"""The direction and the kind of limit for each of a port's meters, in the order of the meter IDs.
+"""The (direction, kind of limit) of each meter of a port, ordered by meter ID.
 
-The direction is relative to the interface. `openflow_apps/qos/app.py` defines the order.
+'out' is traffic that the endpoint sends, and 'in' is traffic that it receives. The order must match
+`openflow_apps/qos/app.py`.
 """
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)

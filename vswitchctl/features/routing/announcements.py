@@ -53,9 +53,9 @@ If a remembered address is reused with a different MAC address, the daemon annou
 
 @dataclass(slots=True)
 class _CachedTopology:
-    """The version of a topology that was last checked for moved IP addresses.
+    """A snapshot of a topology, used to detect IP addresses that move in the next version.
 
-    `holders` maps each IP address to the interface or gateway that uses the address, or that used it last.
+    `holders` maps each IP address to the last interface or gateway that used it.
     """
 
     stored: Stored
@@ -116,12 +116,12 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         return topology in self._known
 
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
-        """Yield the IP addresses that the latest topology change moved to another MAC address or bridge.
+        """Yield the IP addresses that a topology change has moved to another MAC address or bridge.
 
-        Nothing is yielded for a topology that is new on this host.
+        The first version of a topology on this host yields nothing.
 
-        Nothing is yielded for a VM migration either, but the VM's new location is recorded. Otherwise, the
-        old host could repeat an announcement and attract the VM's traffic.
+        A VM migration only updates the cached location of the VM. With an outdated location, the old host
+        could announce the VM's address again and attract its traffic.
         """
         cached = self._known.get(name)
         if cached is not None and _has_same_layout(cached.stored, stored):
@@ -160,9 +160,9 @@ def _port_states(last: Pass) -> object:
 
 
 def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """Return the OpenFlow ports through which the host's own traffic reaches its shared uplinks.
+    """Return the OpenFlow ports that connect the host's own network stack to the bridges.
 
-    The port numbers are keyed by (bridge, endpoint name).
+    These ports exist for uplinks that set `shared_with_host`. The keys are (bridge, endpoint name).
     """
     numbers = {} if last.ovs is None else last.ovs.ofports
     return {
@@ -176,7 +176,7 @@ def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
 
 
 def _has_same_layout(before: Stored, now: Stored) -> bool:
-    """Check that two topology versions share the same node, link, network and router objects."""
+    """Return whether two versions of a topology have identical nodes, links, networks and routers."""
     old_parts, new_parts = (
         (version.topology.nodes, version.topology.links, version.topology.networks, version.topology.routers)
         for version in (before, now)

@@ -350,12 +350,11 @@ def _check_next_hop_port_security(
 
 
 def check_router_connectivity(subject: Subject) -> Iterator[Issue]:
-    """Check that every bridge that routes for a router has a path to each of the router's networks."""
+    """Check that each bridge on which a router runs can reach all networks of that router."""
     for name, router in subject.topology.routers.items():
         entries = subject.wires.entries[name]
         backbone = subject.partitions.backbone
-        # Bridges that are linked with no Linux bridge between them can all reach the same networks.
-        # Check only the alphabetically first bridge in each group of linked bridges.
+        # Directly linked Open vSwitch bridges reach the same networks, so check one bridge per group.
         bridges = {backbone[bridge]: bridge for bridge in sorted(entries, reverse=True)}
         for number, network in enumerate(router.networks):
             if network in subject.topology.networks:

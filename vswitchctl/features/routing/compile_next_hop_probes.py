@@ -44,9 +44,9 @@ class NextHopProbes:
     def add_network(
         self, network: str, outside: Sequence[OutsideHop], learned: Mapping[str, Sequence[NextHop]]
     ) -> None:
-        """Add the probes for the next hops in a network.
+        """Add a health probe for each next hop in a network.
 
-        `learned` maps each bridge to the next hops whose MAC addresses the bridge learns.
+        `learned` lists, for each bridge, the next hops that it resolves with ARP or neighbour discovery.
         """
         if network not in self._next_hops:
             return
@@ -91,10 +91,9 @@ class NextHopProbes:
         }
 
     def _at_end(self, probe: NextHopProbe, end: str, mac: int) -> Iterator[NextHopProbe]:
-        """Yield a next-hop probe for the local bridge to which an uplink or endpoint is attached.
+        """Yield a copy of `probe` for each local bridge that connects to the endpoint or uplink `end`.
 
-        If a Linux bridge is in between, yield one probe for each local Open vSwitch bridge that is linked to
-        the Linux bridge.
+        The connection may be direct or through a Linux bridge.
         """
         paths, nodes = self._plan.paths[probe.network], self._topology.nodes
         switch = paths.attached.get(end, "")
@@ -118,9 +117,9 @@ class NextHopProbes:
                 yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
 
     def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
-        """Yield the MAC addresses from which a next hop with a virtual IP may reply to a probe.
+        """Yield the MAC addresses that may reply when a virtual IP (VRRP) is probed.
 
-        The replies are detected through the flows that match these MAC addresses.
+        The daemon detects a reply by watching the flow counters for these MAC addresses.
         """
         if probe.learned is not None:
             return

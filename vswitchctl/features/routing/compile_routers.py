@@ -30,7 +30,7 @@ from vswitchctl.topology.queries.routing import (
 from vswitchctl.topology.queries.virtual_ips import allowed_addresses, find_virtual_ip_ranges
 
 EntryBridges = frozenset[str]
-"""The names of the bridges at which packets enter a router's networks, and which must route them."""
+"""The names of a router's ingress bridges. Packets are routed on the bridge where they enter."""
 
 
 class RouterPlan:
@@ -85,12 +85,12 @@ def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
 
 
 class OutsideHop(NamedTuple):
-    """A next hop on a physical LAN, together with one uplink that leads to the LAN.
+    """A next hop on a physical LAN, and one uplink that leads to it.
 
-    If a route declares the next hop's MAC address, `mac` is that address and `asked` is None.
+    If the topology declares the next hop's MAC address, `mac` holds that address and `asked` is None.
 
-    Otherwise, `mac` is a placeholder, and the bridge uses ARP or neighbour discovery. `asked` then describes
-    the request as (IP version, next hop IP address, gateway IP address).
+    Otherwise, `mac` is a placeholder, and `asked` holds the values for an ARP request or neighbour
+    solicitation: (IP version, next hop IP address, gateway IP address).
     """
 
     mac: int

@@ -104,7 +104,7 @@ class AnnouncementPorts:
     """
 
     def __init__(self, stored: Stored, ports: Mapping[tuple[str, str], int]) -> None:
-        """Prepare the port selection for a topology.
+        """Store the links and ports of a topology.
 
         `ports` maps (local bridge, connected endpoint or switch) to an OpenFlow port number.
         """
@@ -115,10 +115,10 @@ class AnnouncementPorts:
         self._networks: dict[str, Forwarding] = {}
 
     def of(self, network: str, holder: Holder) -> Iterator[tuple[str, list[int]]]:
-        """Yield each local bridge with the ports on which to announce an IP address.
+        """Yield (local bridge, output ports) for sending a gratuitous ARP or neighbour advertisement.
 
-        `holder` is the interface or gateway that has the address. The announcement is not sent back towards
-        that interface. Bridges without a path to the interface are skipped.
+        `holder` is the interface or gateway that owns the announced IP address. The port that leads to the
+        owner is skipped. Bridges that cannot reach the owner are skipped too.
         """
         paths = self._networks.get(network)
         if paths is None:
@@ -132,7 +132,7 @@ class AnnouncementPorts:
             receivers = [end for end, switch in paths.attached.items() if switch == bridge]
             if holder.outer:
                 # Announce a NAT address only on bridges with an uplink to the LAN.
-                # A bridge without an uplink cannot forward frames for the gateway's MAC to the NAT host.
+                # Without an uplink, a bridge cannot deliver frames to the host that performs NAT.
                 lans = self._wires.lans.get(network)
                 if lans and lans.keys().isdisjoint(receivers):
                     continue

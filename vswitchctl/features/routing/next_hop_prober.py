@@ -93,7 +93,7 @@ def probe_next_hops(
             next_request = now + PROBE_INTERVAL
             for bridge in bridges.values():
                 bridge.send()
-        time.sleep(POLL_INTERVAL)  # Open vSwitch has no event for a counter that changes.
+        time.sleep(POLL_INTERVAL)  # Poll, because Open vSwitch does not report counter changes.
         for name, bridge in bridges.items():
             try:
                 replied |= bridge.replied()

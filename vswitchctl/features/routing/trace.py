@@ -43,7 +43,7 @@ def _router_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
 def _router_stage(context: Context, steps: list[int]) -> Stage | None:
     """Summarize the trace steps of one routing decision. The first step is the route lookup."""
     walk, first = context.walk, steps[0]
-    # Skip packets to a router's outside address, because the trace explains them in its NAT stage.
+    # Skip inbound NAT packets, because the NAT section of the trace explains them.
     if leads_to(walk.steps[first], NAT_IN):
         return None
     name = context.names(first).routers.get(walk.register(ROUTER, first), "")

@@ -66,12 +66,12 @@ def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[Tunnel
 def tunnel_ends_of(
     topology: Topology, name: str, tunnels: Collection[Tunnel], in_userspace: Collection[str]
 ) -> TunnelEnds | None:
-    """Return the underlay configuration that a host's tunnels need, or None if they need nothing.
+    """Return the underlay configuration for a host's tunnels, or None if there is nothing to set up.
 
-    `in_userspace` names the bridges on the userspace datapath. Their tunnels always need configuration.
+    Userspace tunnels always need configuration. `in_userspace` names the bridges on the userspace datapath.
 
-    Kernel tunnels need configuration only if the topology names an underlay device, because the kernel
-    terminates tunnels on any device that has the tunnel address.
+    Kernel tunnels work on any device that has the tunnel IP address. For these tunnels, a device is
+    configured only if the topology names it under `underlay`.
     """
     host = topology.hosts[name]
     userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]
@@ -111,7 +111,7 @@ def _local_tunnels(layout: Topology, local: Topology, host: str) -> tuple[Topolo
 
 
 def _add_ports(builder: WiringBuilder, local_tunnels: tuple[Topology, Sequence[Tunnel]]) -> None:
-    """Add the tunnel ports, and record what they need from the underlay."""
+    """Add the tunnel ports and their underlay configuration to `builder`."""
     layout, ports = local_tunnels
     for tunnel in ports:
         spec = OvsPortSpec(tunnel.owner, tunnel.kind, tunnel=tunnel.spec)

@@ -17,7 +17,7 @@ from vswitchctl.model.topology import Host
 
 
 class Diagnosis(NamedTuple):
-    """The reason and the remedy of a fault."""
+    """The cause of a fault, and advice on how to fix it."""
 
     reason: str
     remedy: str

@@ -18,9 +18,10 @@ from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 
 
 class HostTunnels(NamedTuple):
-    """The header values by which a host recognizes the tunnel packets to decapsulate.
+    """Describes the genuine tunnel traffic that a host receives.
 
-    `inlets` names the devices through which genuine tunnel packets may reach the host's underlay.
+    `packets` contains the header values that identify a tunnel packet. `inlets` names the devices through
+    which tunnel packets may arrive.
     """
 
     packets: tuple[TunnelPacket, ...] = ()
@@ -40,7 +41,7 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
         for end, mac in ends_with_mac
         for port in end.udp_ports
     }
-    # Match the devices by MAC address, because a VLAN device has the MAC address of its parent device.
+    # Compare MAC addresses to also find the parent of a VLAN device, which has the same MAC address.
     inlets = frozenset(peer for device in devices.values() if device.mac in macs for peer in device.peers)
     return HostTunnels(tuple(sorted(packets)), inlets)
 
@@ -48,9 +49,9 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
 def tunnel_guards(
     tunnels: HostTunnels, switches: Sequence[Switch], ovs: OvsState, ofports: Mapping[PortKey, int]
 ) -> Mapping[str, TunnelGuard]:
-    """Return a filter against forged tunnel packets for each userspace bridge of a topology.
+    """Return a filter for each userspace bridge that drops forged tunnel packets.
 
-    A network that leads to the underlay device is not filtered, because it may carry genuine tunnel packets.
+    Networks that are connected to the underlay device are exempt, because they may carry real tunnel traffic.
     """
     if not tunnels.packets:
         return {}

@@ -89,7 +89,7 @@ class TunnelGroup:
 
 
 class TunnelObserver:
-    """Observes the tunnels of this host and of the remote switches that it manages."""
+    """Monitors the tunnels on this host and on the remote switches that this host manages."""
 
     def __init__(self, loop: LoopHandle, layouts: Layouts) -> None:
         self._loop, self._layouts = loop, layouts
