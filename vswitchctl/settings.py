@@ -322,14 +322,14 @@ class Settings(BaseModel):
         return {f"{PREFIX}{name.upper()}": str(getattr(self, name)) for name in type(self).model_fields}
 
     def renewed(self) -> Self:
-        """Return a copy of the settings in which the default values are calculated again."""
+        """Return a copy that keeps the explicitly set values and recomputes all defaults."""
         return type(self)(**{name: getattr(self, name) for name in self.model_fields_set})
 
     def completed(self, environment: Mapping[str, str]) -> Self:
-        """Return a copy whose unset settings are filled in from another process's environment.
+        """Return a copy of the settings, with unset values taken from another process's environment.
 
-        Environment variables that only repeat a default are ignored. A derived default, such as a socket path
-        in `run_dir`, therefore still follows the setting from which it is derived.
+        A variable is ignored if its value equals the default. This matters for defaults that depend on other
+        settings. For example, a default socket path must still change when `run_dir` changes.
         """
         names = {f"{PREFIX}{name.upper()}": name for name in type(self).model_fields}
         given: dict[str, Any] = {

@@ -24,8 +24,9 @@ from vswitchctl.pipeline.zones import ZoneUse, block_zones, select_zone_flows, z
 class Zones:
     """Tracks which interface uses each conntrack zone.
 
-    `users` maps each zone to the flow cookie of its interface. `seen` names the bridges whose flows have been
-    scanned. After a restart, the daemon rebuilds this data from the installed flows.
+    `users` maps each zone to the OpenFlow cookie that identifies the interface. After a restart, the daemon
+    rebuilds `users` by reading the flows of each bridge. `seen` lists the bridges that the daemon has already
+    read.
     """
 
     # Replace the `users` mapping instead of modifying it, because state snapshots refer to the same object.
@@ -43,7 +44,10 @@ class Zones:
                 self.users = {**new_users, **self.users}
 
     def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
-        """Return the (conntrack zone, interface) assignments that the desired flows would introduce."""
+        """Find the conntrack zones that the desired flows assign to a new interface.
+
+        The result is a set of (zone, interface) pairs.
+        """
         if desired == observed:
             return set()
         entering = select_zone_flows(desired).items()
@@ -64,16 +68,17 @@ class Zones:
 
 @dataclass(slots=True)
 class Handover:
-    """Tracks the conntrack zones that are reassigned to other interfaces during one reconcile pass.
+    """Tracks the conntrack zones that get a new interface during one reconcile pass.
 
-    `waiting` maps each bridge to the (zone, new interface) pairs that wait for a flush.
+    A zone must be flushed before its new interface can use it. `waiting` lists the unflushed zones of each
+    bridge as (zone, new interface) pairs.
     """
 
     zones: Zones
     waiting: dict[str, set[ZoneUse]] = field(default_factory=dict)
 
     def closed(self, bridge: str, desired: FlowTable, observed: FlowTable) -> FlowTable:
-        """Return the desired flows, modified to drop packets that would enter an unflushed conntrack zone."""
+        """Return the desired flows, but block traffic to conntrack zones that still need to be flushed."""
         reassigned = self.zones.given(desired, observed)
         if not reassigned:
             return desired

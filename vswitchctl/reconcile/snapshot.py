@@ -1,7 +1,7 @@
 """Define the data that the reconcile loop exchanges with other threads.
 
-The loop publishes a read-only `Snapshot` of its state. Background workers submit their observations to the
-loop, each under a `Fact` key.
+Other threads read the loop's state from a `Snapshot`. Background threads can also send values to the loop. A
+`Fact` is the key that identifies one of these values.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, eq=False)
 class Fact(Generic[Value]):
-    """A key under which a background worker submits an observed value to the reconcile loop.
+    """A typed key for a value that a background thread sends to the reconcile loop.
 
-    An example of a value is the set of conntrack zones with connections from another host. Only one worker
-    may use each key. The worker must not modify a value after submitting it.
+    For example, the key TRANSFERRED_ZONES identifies a set of conntrack zones. Only one thread may send
+    values for each key. The thread must not modify a value after sending it.
     """
 
     description: str
@@ -45,7 +45,7 @@ class Snapshot:
     """The state of a host's reconcile loop at one moment. Any thread may keep and read a snapshot."""
 
     last_pass: Pass = field(default_factory=Pass)
-    """The result of the last finished reconcile pass. The result counts as stale while the loop hangs."""
+    """The result of the last completed reconcile pass. It is marked as stale if the loop is stuck."""
     step: PassStep = field(default_factory=PassStep)
     """This field shows the progress of the running reconcile pass."""
     facts: SubmittedFacts = field(default_factory=dict)

@@ -1,7 +1,8 @@
 """Restore the nftables table that isolates the TAP devices of VMs from Linux bridges.
 
-Many firewall scripts begin with `nft flush ruleset`, which also deletes this table. The table is needed while
-the daemon is stopped, so the daemon checks the table after every reconcile pass and at shutdown.
+Many firewall scripts delete the table by running `nft flush ruleset`. The daemon therefore checks the table
+after every reconcile pass. The daemon also checks at shutdown, because the table must protect the VMs while
+the daemon is stopped.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ class TapGuard(Watcher):
         self._plugged = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """After a reconcile pass, restore the nftables table that isolates TAP devices.
+        """After a reconcile pass, recreate the nftables table for TAP isolation if it is missing.
 
-        The table is restored only if TAP devices are attached to Open vSwitch. If the result of the pass is
-        stale, nothing is restored, because the list of TAP devices may be outdated.
+        The table is needed only if TAP devices are attached to Open vSwitch. Do nothing if the pass's result
+        is stale, because its list of TAP devices may be outdated.
         """
         taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
         self._plugged = any(not tap.master for tap in taps.values())
@@ -46,8 +47,8 @@ class TapGuard(Watcher):
                     "While the daemon is stopped, this table isolates the TAP devices of VMs from "
                     "Linux bridges"
                 )
-        # The kernel may lack nftables support for bridges.
-        # A warning about missing nftables support was already logged when the TAP device was attached.
+        # Restoring the table fails if the kernel lacks nftables support for bridges.
+        # A debug message is enough, because attaching the TAP device already logged a warning.
         except OSError as error:
             LOG.debug(
                 (

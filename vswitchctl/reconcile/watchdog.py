@@ -23,10 +23,10 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 HANG_TIMEOUT: Final = scaled(40.0)
-"""The reconcile loop counts as hanging after this many seconds without progress.
+"""The seconds without progress after which the reconcile loop counts as stuck.
 
-Requests to the switch time out sooner. An unresponsive switch therefore causes a specific error instead of a
-report of a hang.
+Requests to the switch have a shorter timeout. An unresponsive switch is therefore reported as a failed
+request, and not as a stuck loop.
 """
 
 CHECK_INTERVAL: Final = 1.0
@@ -59,7 +59,10 @@ class Activity(NamedTuple):
 
 
 class WatchedLock:
-    """A reentrant lock that raises an error in waiting threads if the lock's holder hangs."""
+    """A reentrant lock with hang detection.
+
+    If the thread that holds the lock hangs, the waiting threads get an exception.
+    """
 
     def __init__(self, timeout: float = HANG_TIMEOUT) -> None:
         self._timeout = timeout
@@ -113,7 +116,7 @@ class WatchedLock:
 
     @contextmanager
     def watching(self, step: str) -> Iterator[None]:
-        """Detect a hang in a step that the reconcile loop runs without holding the lock."""
+        """Watch the body of the `with` block for hangs, without acquiring the lock."""
         self._unlocked = self._activity(threading.get_ident(), step)
         try:
             yield
@@ -121,7 +124,7 @@ class WatchedLock:
             self._unlocked = None
 
     def hang(self) -> Activity | None:
-        """Return the step that has missed its progress deadline, or None if nothing hangs."""
+        """Return the step in which the reconcile loop is stuck, or None if the loop is not stuck."""
         now = time.monotonic()
         return next((work for work in (self._holder, self._unlocked) if work and work.deadline < now), None)
 

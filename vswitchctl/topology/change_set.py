@@ -25,7 +25,7 @@ SECTIONS: Final = tuple(
 """The top-level keys of a topology that hold a collection, such as `networks` and `links`."""
 
 SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
-"""The keys of a topology that have a single value, such as `description`."""
+"""The top-level topology keys that hold one value instead of a collection, such as `description`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,9 +33,9 @@ class ChangeSet:
     """The difference between two versions of a topology. Unchanged entries are not stored."""
 
     entities: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The added or replaced topology entries, such as {'networks': {'blue': network}}.
+    """The changed topology entries by section and name, such as {'networks': {'blue': network}}.
 
-    The value None deletes the entry.
+    A deleted entry has the value None.
     """
 
     sources: Mapping[str, str] = field(default_factory=dict)
@@ -45,9 +45,9 @@ class ChangeSet:
     """
 
     order: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The entry names, in their new order, for each reordered topology section such as `nodes`.
+    """Maps each reordered topology section, such as `nodes`, to the new order of its entry names.
 
-    If a section is not listed, its existing entries keep their positions and new entries are appended.
+    All other sections keep their order, and new entries are added at the end.
     """
 
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -60,7 +60,10 @@ class ChangeSet:
 
     @property
     def is_policy_only(self) -> bool:
-        """Return whether only ACLs and ACL groups change, including their positions in the file."""
+        """Return whether the change affects only ACLs and ACL groups.
+
+        An entry also counts as affected if it has only moved to another line of the file.
+        """
         keys = {*self.sections, *self.settings, *(entity.partition("/")[0] for entity in self.sources)}
         return keys.issubset(POLICY_SECTIONS)
 
@@ -213,8 +216,8 @@ def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, 
     A deleted location is returned as an empty string.
     """
     if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
-        # The source locations are stored in one dictionary for each database table.
-        # An unchanged table has the same dictionary object in both versions, and needs no comparison.
+        # Each ChainMap holds one dictionary of source locations per database table.
+        # Skip the dictionaries that the old and new versions share, because they have not changed.
         pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
         new, old = ChainMap(*(pair[0] for pair in pairs)), ChainMap(*(pair[1] for pair in pairs))
     new, old = flat_sources(new), flat_sources(old)

@@ -33,9 +33,10 @@ The limits allow a dump of a million flows, which is 200 MB and takes about ten 
 """
 
 REMOTE_HANG_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
-"""The loop of a remote switch counts as hanging after this many seconds without progress.
+"""The seconds without progress after which a remote switch's reconcile loop counts as stuck.
 
-The value exceeds the reply timeout, so that a slow switch causes a timeout error instead of a hang.
+This timeout is longer than the OpenFlow reply timeout. A slow switch is therefore reported as a timeout, and
+not as a stuck loop.
 """
 
 
@@ -93,9 +94,10 @@ class SwitchConnections:
             self._ovsdb.close()
 
     def _mark(self, bridge: str | None = None) -> None:
-        """Request a reconcile pass because a driver has reported a change.
+        """Request a reconcile pass after a driver has detected a change on the switch.
 
-        A report that arrives before the loop exists is ignored, because the first pass reads everything.
+        No request is needed if the reconcile loop does not exist yet. The loop's first pass reads the whole
+        switch anyway.
         """
         if self._ports is not None and bridge is not None:
             self._ports.forget(bridge)
@@ -105,7 +107,7 @@ class SwitchConnections:
 
 
 def _bridge_specs(switch: RemoteSwitch, of: BridgesByTopology) -> dict[str, OvsBridgeSpec]:
-    """Build the specifications of a remote switch's bridges from the topologies that own them."""
+    """Return the desired configuration of each bridge that a topology declares on a remote switch."""
     owners = {owner.entity.removeprefix("nodes/"): owner for owners in of.values() for owner in owners}
     return {
         bridge: OvsBridgeSpec(owners[bridge], "netdev", listens=parse_server_address(session).passive)

@@ -26,9 +26,9 @@ def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
 
 
 def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
-    """Return a remote switch's last reconcile result, limited to the bridges that topologies declare.
+    """Remove the bridges that no topology declares from a remote switch's last reconcile result.
 
-    The bridges in `declared` are listed as desired even if the switch has never replied.
+    The returned desired state always includes the `declared` bridges, even if the switch has never replied.
     """
     owned = {**declared, **last.desired.ovs.bridges}
     desired = replace(last.desired, ovs=OvsState(owned, last.desired.ovs.ports))

@@ -54,9 +54,10 @@ class KnownSwitches:
             return {}
 
     def write(self, switches: Mapping[str, tuple[RemoteSwitch, BridgesByTopology]]) -> None:
-        """Save the list of remote switches, and only log a warning if writing fails.
+        """Save the list of remote switches. If writing fails, log a warning and continue.
 
-        Without the file, a deleted topology may leave resources behind on an unreachable switch.
+        After a restart, the daemon needs this list to remove deleted topologies from switches that were
+        unreachable.
         """
         content = {
             place: {

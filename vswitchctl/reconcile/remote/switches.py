@@ -1,7 +1,8 @@
-"""Run a reconcile loop for each remote switch, and merge the results into this host's results.
+"""Configure remote switches, which are switches that run no vswitchctl daemon.
 
-A remote switch runs no vswitchctl daemon. Each switch has its own loop, so that a slow or failing switch does
-not delay other switches. The loop treats the switch as a host whose kernel cannot be queried.
+Each switch gets its own reconcile loop, so that a slow or failing switch does not delay the others. These
+loops work like the local host's loop, but have no access to the switch's kernel. Their results are merged
+into the local host's results.
 """
 
 from __future__ import annotations
@@ -85,9 +86,10 @@ _EMPTY_KERNEL_STATE = ObservedNetlink(NetlinkState(), {}, {}, {})
 
 @dataclass(frozen=True, slots=True)
 class ReadOnlyIntentStore:
-    """Gives the reconcile loop of a remote switch read-only access to the stored topologies.
+    """A read-only view of the topology database, for the reconcile loop of a remote switch.
 
-    Status reports are discarded, because the managing host's own loop reports the status of the switch.
+    The methods that write a status do nothing. The local host's reconcile loop writes the status of the
+    remote switch instead.
     """
 
     read: Callable[[], Intent]
@@ -96,13 +98,13 @@ class ReadOnlyIntentStore:
         return {}
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
-        """Do nothing, because the host's loop reports the status of the topology."""
+        """Do nothing. Only the local host's reconcile loop writes the status of a topology."""
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
-        """Do nothing, because the host's loop reports the removed topologies."""
+        """Do nothing. Only the local host's reconcile loop reports which topologies were removed."""
 
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
-        """Do nothing, because the host's loop reports the failed tunnels."""
+        """Do nothing. Only the local host's reconcile loop reports which tunnels have failed."""
 
 
 class Connections(Protocol):
@@ -119,9 +121,9 @@ class Connections(Protocol):
 
 
 Connect = Callable[[str, RemoteSwitch, BridgesByTopology], Connections]
-"""A function of this type creates the connections to a remote switch without blocking.
+"""The type of a function that connects to a remote switch. The function must not block.
 
-The arguments are the switch's name, its settings, and the topologies that own resources on the switch.
+The function receives the switch's name, the switch's settings, and each topology's bridges on the switch.
 """
 
 
@@ -300,9 +302,10 @@ class RemoteSwitches(Watcher):
         return stored, remote_switches(stored.topology)
 
     def _add_switch(self, place: str, switch: RemoteSwitch, of: BridgesByTopology) -> _Remote:
-        """Connect to a remote switch and create the thread for its loop.
+        """Connect to a remote switch, and create a thread for the switch's reconcile loop.
 
-        `follow` starts the thread later, when the switch's topologies are known.
+        The thread is not started here. `follow()` starts it after finding out which topologies use the
+        switch.
         """
         connections = self._connect(place, switch, of)
         connections.loop.watch(self)
@@ -312,7 +315,7 @@ class RemoteSwitches(Watcher):
         return remote
 
     def _update_topologies(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
-        """Record the topologies that use a switch, and wake the switch's loop if they have changed."""
+        """Update the list of topologies on a switch. If any topology changed, request a reconcile pass."""
         names = remote.parts.keys() | parts.keys()
         changed = [name for name in names if remote.parts.get(name) is not parts.get(name)]
         if not changed:
@@ -348,7 +351,7 @@ class RemoteSwitches(Watcher):
             if self._closing.wait(RESTART_INTERVAL):
                 return
 
-    # The loops of the remote switches call the following methods in their own threads.
+    # Each remote switch's reconcile thread calls the methods below.
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Queue the changes made on a remote switch, so that the host's reconcile loop reports them."""
@@ -368,9 +371,9 @@ def _bridge_owners(place: str, topology: Topology) -> frozenset[Owner]:
 
 
 def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
-    """Return the outcome of the topology `name` on a remote switch.
+    """Return the status of the topology `name` on a remote switch, including any failures.
 
-    The outcome's `gone` field is true if the topology no longer uses the switch.
+    In the result, `gone` is true if the topology no longer uses the switch.
     """
     stored, bridges = remote.parts.get(name), remote.of[name]
     generation = 0 if stored is None else stored.generation
@@ -385,5 +388,5 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
 
 
 def _switch_inputs(topology: Topology) -> tuple[object, ...]:
-    """Return the topology fields that determine its remote switches, for use as a cache key."""
+    """Return the topology's nodes and hosts, as the key for caching its list of remote switches."""
     return topology.nodes, topology.hosts

@@ -32,13 +32,13 @@ The IP address has no prefix length.
 NONE_TAKEN: Final[Taken] = MappingProxyType({})
 
 USUAL_ADDRESSES = 4
-"""The number of automatic IP addresses per interface that are exempt from the assignment limit."""
+"""Each interface can get this many addresses before they count toward MAX_FURTHER_ADDRESSES."""
 
 MAX_FURTHER_ADDRESSES = 10_000
-"""The maximum number of addresses that `ip: auto` may assign in one change of the topology.
+"""The maximum number of extra addresses that `ip: auto` may assign in one topology update.
 
-The first USUAL_ADDRESSES addresses of each interface do not count. An interface gets an address in each
-subnet, so without this limit a small file could request millions of addresses.
+Extra addresses are those after the first USUAL_ADDRESSES of each interface. Each interface gets one address
+per subnet, so without a limit a small file could request millions of addresses.
 """
 
 
@@ -64,16 +64,15 @@ class NetworkAddresses:
                 self.hold(end, interface.ip)
 
     def hold(self, holder: object, addresses: Iterable[str]) -> None:
-        """Record that an interface (`holder`) uses the IP addresses. Skip addresses already in use."""
+        """Mark IP addresses as used by the interface `holder`, unless they already have an owner."""
         for text in addresses:
             self._holders.setdefault(strip_prefix_length(text), holder)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
-        """Assign one IP address in each subnet to an interface (`holder`), and return the addresses.
+        """Assign one IP address per subnet to the interface `holder`, and return the addresses.
 
-        The result looks like ('10.1.0.57/24', ...), and is empty if the network has no subnets. Addresses
-        that appear in the topology are not assigned. The interface's previous addresses (`kept`) are reused
-        if they are still available. Raise Conflict if a subnet has no free address.
+        `kept` lists the interface's previous addresses, which are reused if possible. The search for a free
+        address skips addresses that the topology mentions. Raise Conflict if a subnet is full.
         """
         if self._pools is None:
             return ()
@@ -184,9 +183,9 @@ def with_chosen_addresses(
 def _check_address_limit(
     topology: Topology, former: Topology | None, automatic: Mapping[str, Interface]
 ) -> None:
-    """Raise NoAddressLeft if this change would assign more addresses than MAX_FURTHER_ADDRESSES allows.
+    """Raise NoAddressLeft if `ip: auto` would assign too many new addresses at once.
 
-    Addresses that an earlier change assigned do not count.
+    The limit is MAX_FURTHER_ADDRESSES. Addresses that are already assigned do not count.
     """
     extra_counts = dict[str, int]()
     for end, interface in automatic.items():
@@ -238,10 +237,10 @@ class _PreviousAddresses:
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
-        """Return the IP addresses that the interface had before, in order of preference for reuse.
+        """Return the interface's previous IP addresses, with the best candidates for reuse first.
 
-        Addresses that the new topology already contains come first. They exist after a rollback, or if the
-        topology was exported from another database. The addresses in the stored topology come second.
+        A new topology may already contain assigned addresses if it comes from a rollback or an export. Those
+        addresses take priority over the addresses in the currently stored topology.
         """
         supplied_addresses = interface.chosen or ()
         if self._former is None:

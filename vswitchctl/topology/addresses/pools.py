@@ -24,9 +24,9 @@ SLAAC_LENGTH = 64
 """SLAAC works only in a /64, because interface identifiers have 64 bits (RFC 4291 section 2.5.1)."""
 
 NO_ADDRESS_LEFT = "no address is left"
-"""The first words of the error message for an exhausted address pool.
+"""The prefix of the error message for an exhausted address pool.
 
-If a host rejects a NIC for lack of an IP address, the host stores this error message as the reason.
+A host also stores this message as the reason when it rejects a NIC because no IP address is free.
 """
 
 
@@ -110,7 +110,8 @@ class NetworkPools:
         holes = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
         for position, subnet_span in enumerate(subnets):
-            # Port security may allow an interface to use a whole subnet, which must not empty the pool.
+            # Do not exclude a range that equals the whole subnet, because the pool would be empty.
+            # For example, a port security allow list may contain the whole subnet.
             excluded = [
                 *blocked.overlapping(subnet_span),
                 *(span for span in holes[position] if span != subnet_span),
@@ -155,8 +156,8 @@ class SubnetPool:
     ) -> None:
         """Create the address pool of one subnet.
 
-        `blocked` lists addresses that no interface may keep from an earlier assignment, such as the gateway
-        address.
+        The addresses in `blocked`, such as the gateway address, are never assigned. An interface loses its
+        previous address if that address is now blocked.
         """
         self._name, self._subnet, self._has_range = network, subnet, has_range
         self._free, self._blocked = free, blocked
@@ -175,10 +176,10 @@ class SubnetPool:
         return self._free.without(used).size
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """Return the interface's SLAAC address or previous address if available, or '' otherwise.
+        """Return a preferred address for an interface, or '' if no preferred address is available.
 
-        If the subnet uses SLAAC, the SLAAC address of `mac` is tried first. `kept` lists the previous
-        addresses of the interface in this subnet.
+        In a SLAAC subnet, the first choice is the address derived from `mac`. The next choices are the
+        interface's previous addresses, which are listed in `kept`.
         """
         network = int(self._subnet.network_address)
         slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._uses_slaac else []
@@ -190,10 +191,10 @@ class SubnetPool:
         return ""
 
     def free(self, mac: str, used: Collection[str]) -> str:
-        """Return the first free address, starting at an offset derived from the MAC address.
+        """Return a free IP address, or raise Conflict if the pool is exhausted.
 
-        Raise Conflict if the pool is exhausted. The pool remembers which addresses it found in `used`, and
-        skips them in later calls. Call `forget_used` after you remove an address from `used`.
+        A hash of the MAC address determines where the search starts. The pool caches which addresses are in
+        use, so call `forget_used()` after you remove an address from `used`.
         """
         size = self._free.size
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()

@@ -75,10 +75,10 @@ def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
 
 
 class AddressSequence:
-    """Presents sorted, disjoint ranges of IP addresses as one sequence, indexed from 0.
+    """Provides list-like access to the IP addresses in several sorted, non-overlapping ranges.
 
-    `skipped` is a sorted list of addresses to leave out. `skipped` is never copied, so all networks can share
-    one long list.
+    The addresses in the sorted list `skipped` are left out. This class does not copy `skipped`, so that all
+    networks can share one large list.
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
@@ -88,11 +88,11 @@ class AddressSequence:
         self.size = self._starts[-1]
 
     def without(self, holes: Iterable[Span]) -> AddressSequence:
-        """Return the sequence without the addresses in the ranges `holes`."""
+        """Return a copy of this address sequence that excludes the given address ranges."""
         return AddressSequence(without(self._spans, holes), self._skipped)
 
     def _skipped_in(self, span: Span) -> range:
-        """Find the excluded addresses within a range, and return their indexes in the exclusion list."""
+        """Return the indexes of the entries in `_skipped` that lie inside the address range."""
         return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))
 
     def __getitem__(self, position: int) -> int:

@@ -27,10 +27,10 @@ AnyAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 _SPECIAL_SUBNETS = tuple(
     map(ipaddress.ip_network, ("0.0.0.0/32", "127.0.0.0/8", "224.0.0.0/4", "::/80", "ff00::/8"))
 )
-"""The subnets that cover all unspecified, loopback and multicast addresses.
+"""The subnets that contain all unspecified, loopback and multicast addresses.
 
-The subnet ::/80 includes the IPv4-mapped addresses, which Python 3.13 and later can also classify as
-unspecified, loopback or multicast.
+Since Python 3.13, an IPv4-mapped address such as ::ffff:127.0.0.1 can also be in these categories. The subnet
+::/80 covers the IPv4-mapped addresses.
 """
 
 
@@ -40,9 +40,9 @@ def _network(text: str) -> AnyNetwork:
 
 
 def _addresses(placed: PlacedInterface) -> Iterator[tuple[AnyInterface, Path]]:
-    """Yield each IP address of an interface with the address's YAML key path, for error messages.
+    """Yield each IP address of an interface, together with its location in the topology file.
 
-    The key path ends with a list index only if the interface has several addresses.
+    The location is a path of YAML keys, for use in error messages.
     """
     several = len(placed.interface.ip) > 1
     for number, text in enumerate(placed.interface.ip):
@@ -122,11 +122,11 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
 
 
 def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
-    """Return whether a fast test proves that all addresses are valid host addresses in the subnets.
+    """Quickly check that all addresses are valid host addresses in the given subnets.
 
-    Each address must lie strictly between the first and the last address of a subnet, and must have the
-    prefix length of that subnet. No address passes if the subnets overlap, or if they contain unspecified,
-    loopback or multicast addresses.
+    False means only that the full check is needed. An address passes if it has its subnet's prefix length and
+    is not the subnet's first or last address. The full check is always needed if the subnets overlap or
+    contain special addresses, such as loopback or multicast addresses.
     """
     ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
@@ -258,10 +258,10 @@ def _check_address_in_subnet(
 
 
 def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -> bool:
-    """Return whether a namespace's interface cannot reach any other address in the subnet.
+    """Return whether a namespace's interface has no route to the rest of its subnet.
 
-    The interface is cut off if the subnet has no gateway, and the interface has only /32 or /128 addresses in
-    the subnet's IP version.
+    A /32 or /128 address creates no route to the subnet. The interface then needs a gateway, or another
+    address of the same IP version with a shorter prefix.
     """
     network = subject.network(placed.interface.network)
     return (
@@ -274,7 +274,7 @@ def _is_cut_off(subject: Subject, placed: PlacedInterface, subnet: AnyNetwork) -
 
 @lru_cache(maxsize=16)
 def _on_link_versions(addresses: tuple[str, ...]) -> frozenset[int]:
-    """Return the IP versions in which an interface has an address that is not a /32 or /128."""
+    """Return the IP versions (4 or 6) of the addresses, ignoring /32 and /128 host addresses."""
     parsed = map(ipaddress.ip_interface, addresses)
     return frozenset(address.version for address in parsed if address.network.num_addresses > 1)
 

@@ -42,10 +42,10 @@ def check_subnet_available(subject: Subject) -> Iterator[Issue]:
 
 
 def physical_networks(topology: Topology) -> set[str]:
-    """Return the networks that are probably shared with undeclared devices on a physical LAN.
+    """Return the networks that probably contain physical devices which the topology does not list.
 
-    A tagged VLAN does not count if a virtual router of the topology is its gateway. That VLAN is assumed to
-    connect only the hypervisor hosts.
+    These networks are connected to a physical LAN. The exception is a tagged VLAN whose gateway is a virtual
+    router. Only the hypervisors are assumed to use that kind of VLAN.
     """
     names, routed = set[str](), router_of(topology)
     for node in topology.nodes.values():
@@ -57,9 +57,9 @@ def physical_networks(topology: Topology) -> set[str]:
 
 
 def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
-    """Warn if automatic IPv4 addresses may collide with the addresses of devices on a physical LAN.
+    """Warn if `ip: auto` could pick an IPv4 address that a device on a physical LAN already uses.
 
-    The warning applies to each subnet in which neither `range` nor `reserved` limits the assignment.
+    Setting `range` or `reserved` for a subnet turns off the warning for that subnet.
     """
     physical = physical_networks(subject.topology)
     automatic_networks = {
@@ -85,8 +85,8 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
 def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Iterator[Issue]:
     """Report each static IP address that `ip: auto` has already assigned to a different interface.
 
-    `known` is the stored version of the topology. An address in the network's `reserved` list is not
-    reported, because the `ip: auto` interface then gets a new address.
+    The assigned addresses come from the stored topology, `known`. Addresses in the network's `reserved` list
+    cause no conflict, because reserving an address makes `ip: auto` release it.
     """
     holders = {
         (interface.network, strip_prefix_length(text)): end

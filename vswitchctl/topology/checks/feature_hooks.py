@@ -49,10 +49,10 @@ class CheckHooks(Hooks):
     """
 
     tightened: tuple[Check, ...] = ()
-    """Checks that reject values which an earlier release accepted.
+    """Validation checks that are stricter than in an earlier release.
 
-    These checks must not read ACLs or groups. If a stored topology already has such a value, the daemon only
-    warns, so that rollbacks keep working.
+    An invalid value that is already in a stored topology causes only a warning, so that rollbacks keep
+    working. These checks must not read ACLs or groups.
     """
 
     notes: tuple[FindNotes, ...] = ()

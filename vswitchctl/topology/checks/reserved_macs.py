@@ -12,7 +12,7 @@ from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 
 
 def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
-    """Report each declared MAC address that is reserved in its network."""
+    """Report MAC addresses in the topology file that are reserved for another purpose."""
     topology = subject.topology
     reserved = ReservedMacs(topology)
     for placed in subject.interfaces:
@@ -41,10 +41,10 @@ def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
 def _check_allowed_pairs(
     reserved: ReservedMacs, network: str, pairs: Sequence[AllowedPair], path: Path
 ) -> Iterator[Issue]:
-    """Report reserved MAC addresses in the port security allow list of an interface or port group.
+    """Report reserved MAC addresses in a port security allow list.
 
-    The MAC address of a next hop is permitted if the list includes the next hop's IP address too. This
-    exception lets an interface share a virtual IP (VRRP) with an external router.
+    There is one exception: the list may contain a next hop's MAC address together with the next hop's IP
+    address. An interface needs both addresses to share a virtual IP (VRRP) with an external router.
     """
     for number, pair in enumerate(pairs):
         if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:

@@ -121,11 +121,11 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
 class Subject:
     """The topology that is being validated, with lookup tables that all checks share.
 
-    `broken` lists the entries that were dropped because they are malformed, such as 'nodes/web1'. A reference
-    to a dropped entry does not cause a second error.
+    `broken` lists the entries that could not be loaded, such as 'nodes/web1'. These entries already have an
+    error, so the checks do not report references to them.
 
-    `changed_policy` lists the added, changed or deleted ACLs and groups, such as ('acls', 'web'). This field
-    is set only if the rest of the topology is valid and unchanged.
+    `changed_policy` is set if an update of a valid topology changes only ACLs and groups. The field lists the
+    changed entries, such as ('acls', 'web').
     """
 
     topology: Topology
@@ -230,9 +230,10 @@ class Subject:
 
     @cached_property
     def allowed(self) -> Mapping[tuple[str, AnyAddress], Sequence[str]]:
-        """Map (network, IP address) to the endpoints and port groups whose allow list has the address.
+        """Return an index of the port security allow lists (`allowed`) by network and IP address.
 
-        The allow list is the port security key `allowed`. Entries for whole subnets are ignored.
+        Each value lists the endpoints and port groups that may use the address. Entries that allow a whole
+        subnet are not indexed.
         """
         users = [
             (placed.end, placed.interface.network, placed.interface.allowed) for placed in self.interfaces

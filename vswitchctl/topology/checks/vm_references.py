@@ -101,7 +101,8 @@ def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
 def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collection[str]) -> Issue:
     """Return the error for an unknown endpoint name, with a suggested correction.
 
-    If the suggestion includes an example, the example preferably uses one of the given networks.
+    The suggestion may show an example of the `NETWORK/DOMAIN` syntax. The network in the example is taken
+    from `networks` if possible.
     """
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node, in_libvirt = text.partition(":")[0], libvirt_names(subject.topology)

@@ -12,9 +12,9 @@ from vswitchctl.topology.loading.marked_data import (
 
 
 class TextWithLine(str):
-    """A string that remembers on which line of a file it begins, for use in error messages.
+    """A string from a file, together with the number of its first line, for use in error messages.
 
-    The string preserves the line breaks of the file.
+    Each line of the string corresponds to one line of the file.
     """
 
     __slots__ = ("line",)

@@ -111,8 +111,8 @@ def _link_identity(link: MarkedDict) -> object:
 def warn_of_ignored_attributes(graph: AttributedGraph, source: Source) -> None:
     """Warn that the graph's node labels and edge weights are ignored.
 
-    Reading labels as names and weights as costs would change the meaning of files that use these attributes
-    for other purposes.
+    vswitchctl does not assume that a label is a node name or that a weight is a link cost. A file may use
+    these attributes for something else.
     """
     labelled = [
         (identifier, str(attributes["label"]), graph.vertices.places[identifier])

@@ -15,10 +15,10 @@ The limit equals the maximum size of a topology file.
 """
 
 MAX_REPEATED_VALUES = 100_000
-"""The number of values that expanding YAML aliases or graph defaults may add to any file.
+"""The base limit on how many values YAML aliases or default attributes may expand to.
 
-Larger files have a higher limit. For YAML aliases, each character of the file raises the limit by 1. For
-graph defaults, each node or edge raises the limit by VALUES_PER_ELEMENT.
+The limit grows with the file. For YAML aliases, it grows by 1 per character. For a graph's default
+attributes, it grows by VALUES_PER_ELEMENT per node or edge.
 """
 
 VALUES_PER_ELEMENT = 50
@@ -42,7 +42,7 @@ def defaults_error(*uses: tuple[Mapping[str, Any], int]) -> tuple[str, str] | No
     for defaults, receivers in uses:
         for key, value in defaults.items():
             text = value if isinstance(value, str) else json.dumps(value, default=str)
-            # An attribute may hold a list or JSON, so estimate its number of values from the punctuation.
+            # Count commas, colons and brackets to estimate how many values a JSON attribute holds.
             values += receivers * (1 + sum(map(text.count, ",:[")))
             size += receivers * (text_bytes(key) + text_bytes(text))
     remedy = (

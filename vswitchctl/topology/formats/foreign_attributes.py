@@ -41,7 +41,7 @@ DRAWING: Final = frozenset(
 
 _PROGRAM_ATTRIBUTES: Final = re.compile(
     r"index|group|value|[vf][xy]"  # D3's force layout adds these attributes.
-    # The next three lines match attributes from Gephi's exporter (ExporterGraphML.java) and statistics.
+    # Gephi adds these attributes when it exports (ExporterGraphML.java) or computes statistics.
     r"|edge ?(label|id)|interval|timeset"
     r"|(weighted )?(in-|out-)?degree|.*centrality|.*eccentricity|authority|hub|pageranks?"
     r"|(modularity|inferred) class|(component|strongly-connected) id|clustering.*|(number of )?triangles"
@@ -86,7 +86,7 @@ _KEYS: Final = {
     ),
     "links": frozenset((ORDER, "interface", *Link.model_fields)),
 }
-"""The valid attribute names of nodes, of links and of the graph itself (under the key '')."""
+"""The valid attribute names for each part of a graph. The key '' stands for the graph itself."""
 
 
 def is_topology_attribute(section: str, key: str) -> bool:
@@ -114,7 +114,10 @@ def is_program_attribute(key: str) -> bool:
 
 
 def add_import_hint(remedy: str, place: Place) -> str:
-    """Append the `vswitchctl import graph` command to a suggested fix, if the command can read the file."""
+    """Extend an error's suggested fix with a hint to run `vswitchctl import graph`.
+
+    The hint is added only for file types that the command supports.
+    """
     path = PurePath(place.file)
     if path.suffix.lower() in (".graphml", ".gml", ".gexf", ".json", ".yaml", ".yml"):
         stem = as_name(path.stem) or "topology"

@@ -90,7 +90,7 @@ def _node_names_by_id(graph: AttributedGraph, source: Source) -> dict[str, str]:
     places: dict[str, Place] = {}
     for identifier, attributes in graph.vertices.items():
         place = graph.vertices.places[identifier]
-        # yEd gives a node inside a group box an ID such as 'n0::n1', but a node name cannot contain '::'.
+        # Replace the '::' in yEd's nested IDs, such as 'n0::n1', because node names cannot contain it.
         name = str(attributes.get("name", "")).strip() or identifier.replace("::", ".")
         if name in places:
             source.twice(f"node {shown(name)}", (places[name], place), ("nodes", name))
@@ -100,7 +100,7 @@ def _node_names_by_id(graph: AttributedGraph, source: Source) -> dict[str, str]:
 
 
 _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
-"""GraphML uses these boolean literals from XML Schema. networkx capitalizes them, as in 'True'."""
+"""The valid GraphML booleans (from XML Schema) in lowercase. networkx writes 'True' and 'False'."""
 
 
 def _store_if_valid(

@@ -128,8 +128,8 @@ class _Reader(XmlReader):
             self.source.error(self.place.line, (), message, "remove one of the two attributes")
             return
         text = "".join(self.text)
-        # Track line numbers inside the text only if the text has the same line breaks as the file.
-        # An XML character reference such as '&#10;' adds a line break to the text but not to the file.
+        # Record the text's starting line only if each line of the text is one line of the file.
+        # Line numbers would be wrong for text that contains an escaped line break, such as '&#10;'.
         lines_match = self.began + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(

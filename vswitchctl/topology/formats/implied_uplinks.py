@@ -1,7 +1,7 @@
-"""Removes generated uplinks from an exported topology.
+"""Removes automatically generated uplink nodes when a topology is exported.
 
-Loading a file generates an uplink node for each link between a bridge and a physical LAN. An export restores
-the original link.
+A topology file can link a bridge directly to a physical LAN. The loader expands this shorthand into an uplink
+node. This module converts the uplink node back to the shorthand.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _find_implied_uplinks(topology: Topology) -> dict[str, str]:
-    """Find the uplink nodes that an export can omit, and map each uplink's name to its LAN's name.
+    """Return {uplink name: LAN name} for the uplinks that an exported file does not need to list.
 
-    An uplink can be omitted if loading a bridge-to-LAN link would generate an identical uplink.
+    The loader can recreate these uplinks exactly from a direct link between the bridge and the LAN.
     """
     lan_by_uplink = dict[str, str]()
     link_counts = Counter(end for link in topology.links for end in link.ends)

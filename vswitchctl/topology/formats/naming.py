@@ -35,9 +35,9 @@ _LETTERS: Final = {
     "ŋ": "ng",
 }
 _TRANSLITERATION: Final = str.maketrans(_LETTERS | dict.fromkeys("'’‘`´", ""))
-"""Translates Latin letters such as 'ß' to ASCII, because Unicode normalization leaves them unchanged.
+"""The ASCII replacements for letters such as 'ß', which Unicode normalization cannot convert.
 
-The table also deletes apostrophes, so that they do not split a word.
+The table also deletes apostrophes, which would otherwise become hyphens in a name.
 """
 
 

@@ -21,12 +21,13 @@ LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", 
 """The lowercase names of the attributes that may hold the display label of a node or a link."""
 
 _USED_ATTRIBUTES: Final = frozenset((*LABELS, *WEIGHT_ATTRIBUTES, "id", "key", "source", "target"))
-"""The import uses these attributes, so it does not report them as ignored."""
+"""The attributes that a graph import reads. They never appear in the list of ignored attributes."""
 
 _REQUIRED_KEY_BY_KIND: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
-"""The attribute that identifies a node of each kind as being in vswitchctl's own format.
+"""Maps a node kind to an attribute that vswitchctl requires for that kind.
 
-For example, other programs use the kind 'vm' too, but a vswitchctl VM must have a 'domain' attribute.
+The import uses this attribute to tell vswitchctl's nodes from other programs' nodes. For example, a node of
+the kind 'vm' is a vswitchctl VM only if it has a 'domain'.
 """
 
 
@@ -85,10 +86,10 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
 
 
 def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge]:
-    """Return the edges with each weight converted to a cost and each label to a description.
+    """Convert edge attributes to link settings: weights become costs, and labels become descriptions.
 
-    Set `own` if the graph has nodes in vswitchctl's own format. Link settings such as the link type and the
-    UDP port are then preserved.
+    Pass `own=True` if the graph already uses vswitchctl's format. Settings such as the link type and the UDP
+    port are then kept too.
     """
     edges = list(edges)
     valid_keys = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}

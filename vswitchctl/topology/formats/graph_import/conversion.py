@@ -74,10 +74,10 @@ def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
 
 
 def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
-    """Return the graph attributes that become top-level keys of the topology.
+    """Convert the graph's attributes to the top-level keys of a topology.
 
-    By default, only the name and the description are returned. Set `own` if the graph has nodes in
-    vswitchctl's own format. Sections such as `networks` and `acls` are then preserved.
+    Normally, only the name and the description are kept. Pass `own=True` if the graph already uses
+    vswitchctl's format. Sections such as `networks` and `acls` are then kept too.
     """
     top_level_keys = MarkedDict(attributes.place)
     for key, value in attributes.items():

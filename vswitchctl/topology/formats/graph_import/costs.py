@@ -72,7 +72,8 @@ def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     if high > MAX_LINK_COST:
         factor = MAX_LINK_COST / high
     else:
-        # Stop scaling when the smallest cost reaches 10, because the rounding error is then below 5%.
+        # Scale fractional weights up, so that rounding them to integers loses little precision.
+        # A smallest cost of 10 is enough to keep the rounding error below 5%.
         while (
             not _are_all_integers(weights, factor)
             and low * factor < 10

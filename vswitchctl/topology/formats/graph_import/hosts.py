@@ -71,10 +71,10 @@ def _lacks_interfaces(node: MarkedDict) -> bool:
 
 
 class _NetworkNames:
-    """Chooses the network name for each generated interface.
+    """Chooses a network for each interface that a graph import creates.
 
-    If the link specifies a network, that name is used. Otherwise each group of connected bridges gets one
-    generated name per tenant.
+    An interface uses the network that its link names, if there is one. Otherwise a network name is generated.
+    Interfaces share a generated name if they have the same tenant and their bridges are connected.
     """
 
     def __init__(self, graph: AttributedGraph) -> None:

@@ -12,13 +12,13 @@ from vswitchctl.topology.loading.marked_data import MarkedDict
 
 
 def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
-    """Give each imported node a valid, unique name that is derived from its label.
+    """Give each imported node a valid, unique name that is based on its label.
 
-    If a label has to be changed, the original label becomes the node's default description. In a name
-    collision, the label that was already a valid name wins.
+    Labels that are already valid names are assigned first. The other labels are converted, and the original
+    label becomes the node's default description.
 
-    `own` holds the IDs of the nodes that are already in vswitchctl's format. For these nodes, the order of
-    preference is the 'name' attribute, a manually chosen ID, and then the label.
+    `own` lists the nodes that already use vswitchctl's format. These nodes use their label only if they have
+    neither a 'name' attribute nor a manually chosen ID.
     """
     names = DeviceNames()
     preferred_names = {

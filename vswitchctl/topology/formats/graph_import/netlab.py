@@ -123,9 +123,9 @@ def _groups_by_node(data: MarkedDict, names: Collection[str]) -> dict[str, list[
 
 
 def _is_host(settings: list[MarkedDict], data: MarkedDict) -> bool:
-    """Check whether the settings of a node and its groups make the node an end host.
+    """Return whether a netlab node is an end host.
 
-    An explicit role overrides the default role of the device type.
+    The `role` setting of the node or its groups decides. If no role is set, the device type decides.
     """
     role = next((part["role"] for part in settings if "role" in part), None)
     device = next(
@@ -160,9 +160,9 @@ def _flatten_links(links: Any) -> Iterator[tuple[Any, Place]]:
 
 
 def _access_vlan(link: Any) -> Any:
-    """Return the access VLAN of a link or of one of its interfaces.
+    """Return the `vlan.access` setting of a netlab link, or of an interface on that link.
 
-    The access VLAN becomes the network of the hosts on the link.
+    The import puts the hosts on the link into a network for this VLAN.
     """
     ends = link.values() if isinstance(link, MarkedDict) else ()
     return next(filter(None, (get_dotted_key(part, "vlan.access") for part in (link, *ends))), None)

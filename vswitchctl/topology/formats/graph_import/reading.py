@@ -94,8 +94,8 @@ def _read_json_or_yaml_graph(
         text = _NON_FINITE_NUMBER.sub(lambda match: match.group(1) or "null", text)
     parsed = (read_json if is_json else read_yaml)(text, source.place.file)
     data: Any = parsed.data
-    # The import reports only parse failures and duplicate keys, which are errors in any program.
-    # Ambiguous YAML values, such as an unquoted 'yes', are accepted as strings.
+    # Report only syntax errors and duplicate keys, because the file comes from another program.
+    # The import reads ambiguous YAML values, such as an unquoted 'yes', as strings.
     source.findings += [
         finding for finding in parsed.findings if data is None or "appears twice" in finding.message
     ]
