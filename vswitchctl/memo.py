@@ -37,14 +37,14 @@ class Latest(Generic[T]):
 
 
 class Steady(Generic[T]):
-    """Returns the previously returned object if a new value is equal to it.
+    """Deduplicates consecutive values: if a value equals the previous value, returns the old object.
 
-    An unchanged value thus keeps its identity, so caches that compare with `is` stay valid.
+    Caches that compare with `is` then stay valid until the value really changes.
     """
 
     def __init__(self) -> None:
         self._last: tuple[T, T] | None = None
-        """The result and the argument of the last call, kept to avoid comparing the same object twice."""
+        """The last call's (result, argument). If the same argument comes again, `!=` is skipped."""
 
     def __call__(self, new: T) -> T:
         result = new if self._last is None else self._last[0]

@@ -35,9 +35,10 @@ class OwnNotes:
         return {*handovers.values(), *self._locks(handovers), *self._disputes()}
 
     def _handovers(self) -> Iterator[Note]:
-        """Yield a record that names the next host of each VM that has left this host.
+        """Yield a handover record for each VM that has left this host. The record names the new owner.
 
-        This host keeps its database locks on the VM, because any host could acquire a released lock.
+        This host does not release its database locks on the VM. Otherwise, an unrelated host could acquire
+        the locks.
         """
         for domain, rows in self.claims.by_domain.items():
             chain, hosts = self.notes.chain(domain), {row.host for row in rows}
@@ -53,10 +54,11 @@ class OwnNotes:
                 )
 
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
-        """Return the locks that reserve this host's VMs and their names, addresses and conntrack zones.
+        """Return the database locks that this host should hold for its VMs.
 
-        An existing lock is kept while the VM still uses the reserved value. If several NICs use a value, only
-        the NIC with the highest priority can get a new lock.
+        A lock reserves one value, such as a name or an IP address. The host keeps the lock while the VM uses
+        the value. If several NICs use the same value, only the NIC with the highest priority can get a new
+        lock.
         """
         retained_locks, new_locks, seen = dict[str, Note](), dict[str, Note](), set[str]()
         for row in self.claims.rows:
@@ -72,10 +74,10 @@ class OwnNotes:
         return (new_locks | retained_locks).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Yield records that reject attempts by other hosts to take over this host's VMs.
+        """Yield a rejection record for each attempt by another host to take over a VM of this host.
 
-        A VM is protected if this host owns it or runs it. The destination host of a migration can therefore
-        protect the VM before the ownership is transferred.
+        This host rejects the attempt if it owns the VM or runs the VM. Running is enough, because a migrated
+        VM may run here before this host becomes its owner.
         """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)

@@ -1,8 +1,10 @@
 """Decide which VM a name refers to if several VMs in a network have the same name.
 
-The VMs are ranked, and a reference of the form NETWORK/DOMAIN means the first VM. The rank is stored in
-`Member.name_rank`, so it is the same on all hosts and survives a restart. The rank depends neither on clocks
-nor on the age of a VM. A renamed VM ranks after the VMs that already have its new name.
+The first VM to use a name gets rank 0. A VM that joins with that name or is renamed to it gets a higher rank.
+A reference such as 'red/web' means the VM 'web' with the lowest rank in the network 'red'.
+
+Ranks are stored in `Member.name_rank` and do not depend on clocks. They are the same on all hosts and survive
+a restart.
 """
 
 from __future__ import annotations
@@ -48,9 +50,10 @@ class NameRanks:
                 self._ranks[name].setdefault(row.domain, row.name_rank)
 
     def rank(self, nic: JoiningNic) -> int:
-        """Return the rank of a NIC's VM among the VMs with the same name.
+        """Return the rank of the VM to which `nic` belongs.
 
-        A VM keeps its position in the order until it is renamed.
+        If several VMs share a name, the name refers to the VM with the lowest rank. A VM keeps its place in
+        this order until it is renamed.
         """
         ranks = self._ranks[_name_of(nic)]
         other_ranks = [rank for domain, rank in ranks.items() if domain != nic.domain]
@@ -58,7 +61,7 @@ class NameRanks:
         if own_rank is None:
             own_rank = min(max(other_ranks, default=-1), MAX_NAME_RANK) + 1
         elif all(rank > own_rank for rank in other_ranks):
-            # Give rank 0 to the first VM with this name, so that no host can write a lower rank.
+            # This VM ranks first, so lower its rank to 0 to keep other VMs from getting ahead of it.
             # If two VMs have the same rank, the database locks decide which VM gets the name.
             own_rank = 0
         ranks[nic.domain] = own_rank

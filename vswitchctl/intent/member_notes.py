@@ -26,9 +26,10 @@ from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
 
 LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
-"""The kinds of database records that say which host owns a VM.
+"""The kinds of VM ownership records in the database. See `Note`.
 
-VOID marks an invalid lock, whose row UUID is not the hash of the locked value.
+The row UUID of a lock must be the hash of the locked value. A lock with any other UUID is invalid and has the
+kind VOID.
 """
 
 VM, MAC, ADDRESS, NAME, ZONE = "vm", "mac", "address", "name", "zone"
@@ -117,7 +118,7 @@ class Notes:
         lock = self.locks.get(f"{VM} {domain}")
         hosts = [] if lock is None else [lock.host]
         while hosts and (successor := self.successors.get((hosts[-1], domain))) is not None:
-            if successor in hosts:  # The VM has returned to a former host.
+            if successor in hosts:  # Stop at a cycle, in which the VM returned to an earlier host.
                 return [*hosts, successor]
             hosts.append(successor)
         return hosts

@@ -1,7 +1,7 @@
-"""Write the Member rows, in which a host reports the NICs that joined a network through libvirt.
+"""Write table Member, which lists the VM NICs that joined a network through libvirt.
 
-IP addresses must be unique across all hosts. A row with a new address is therefore written only if the
-topology and its Member rows have not changed since they were read.
+Two hosts must not allocate the same IP address at the same time. A transaction that adds an address therefore
+fails if another client has changed the topology or its NICs in the meantime.
 """
 
 from __future__ import annotations
@@ -46,13 +46,17 @@ Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
 
 SINCE_STRIDE = 1 << 16
-"""The gap between the sequence numbers (`Member.since`) of two NICs that join one after the other.
+"""The step by which the sequence number `Member.since` grows for each new NIC.
 
-The gap leaves room for migrations, because each migration increases a NIC's number by 1.
+A migration adds 1 to a NIC's number. The large step keeps the NICs in the order in which they joined, even
+after many migrations.
 """
 
 MAX_SINCE = 1 << 62
-"""Sequence numbers from other hosts are capped at this value, because a host can write any 64-bit integer."""
+"""The limit for the sequence number `Member.since`.
+
+The limit prevents an overflow, because another host can write any 64-bit integer.
+"""
 
 
 def guard_unchanged_members(tables: Any, topology: str) -> Iterator[Operation]:
@@ -76,10 +80,10 @@ def member_addresses(tables: Any, topology: str) -> Taken:
 
 
 class MembersCommand(IntentCommand):
-    """Replaces the database rows that list this host's VM NICs and the VMs that this host owns.
+    """Writes this host's VM NICs and VM ownership records to the database.
 
-    A NIC keeps its IP addresses, conntrack zone and meter ID, even if another host allocated them. Set
-    `only_locks` to restrict which new database locks the command acquires.
+    A NIC that comes from another host keeps its IP addresses, conntrack zone and meter ID. If `only_locks` is
+    set, the command acquires only the database locks that are listed there.
     """
 
     def __init__(
@@ -105,7 +109,7 @@ class MembersCommand(IntentCommand):
         self._running = running
         self.only_locks: Collection[Note] | None = None
         self.missing_locks: list[Note] = []
-        """This list contains the locks that the command has postponed to a later transaction."""
+        """The database locks that still have to be acquired in a later transaction."""
 
     @property
     def done(self) -> bool:
@@ -120,7 +124,7 @@ class MembersCommand(IntentCommand):
         outdated = [member for key, member in own.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if own.get(key) != member]
         # The `wait` operations that detect concurrent writes must come first in the transaction.
-        # The ovs library would send changes to Row objects first, so use raw OVSDB operations.
+        # Write raw OVSDB operations, because the ovs library would send Row changes before a `wait`.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
             for guard in [revision_guard(part)] if part is not None else []:
@@ -137,7 +141,8 @@ class MembersCommand(IntentCommand):
     def _write_notes(self, txn: Any, own: set[Note], desired: set[Note]) -> None:
         for note in own - desired:
             txn.add_op(note.deletion())
-        # ovsdb-server refuses to insert a UUID that the same transaction has deleted.
+        # If this transaction releases a lock, acquire that lock again only in a later transaction.
+        # ovsdb-server cannot delete and insert the same row UUID in one transaction.
         released = {(note.topology, note.subject) for note in own - desired}
         self.missing_locks = []
         for note in sorted(desired - own):
@@ -201,10 +206,10 @@ class MembersCommand(IntentCommand):
 
 
 def write_members(command: MembersCommand, execute: Callable[[MembersCommand], object]) -> None:
-    """Write a host's VM NICs to the database, with the locks that reserve their names and addresses.
+    """Write a host's VM NICs to the database, and lock their names and addresses.
 
-    One transaction is tried first. If it fails, the NICs and the locks are written separately. A conflict
-    over one lock then cannot keep unrelated NICs out of their networks.
+    First try to write everything in one transaction. If that fails, write the NICs first and the locks
+    afterwards. This way, one conflicting lock does not block all the NICs.
     """
     try:
         execute(command)
@@ -230,10 +235,10 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
 
 
 def _takeover_row(row: Member, claims: Claims, notes: Notes) -> Member:
-    """Return a copy of a NIC record that claims the VM from its failed host.
+    """Return a copy of a NIC record, changed so that this host takes the VM over from a dead host.
 
-    The copy has a lower sequence number (`since`) than the failed host's record, because the lower number
-    wins.
+    If two hosts report the same VM, the record with the lower `since` wins. The copy therefore gets a lower
+    `since` than the dead host's record.
     """
     holder = claims.holders.get(row.domain, row.host)
     if holder == row.host:
@@ -254,11 +259,11 @@ def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> s
 
 
 def _candidate_zones(topology: str) -> Iterator[int]:
-    """Yield all conntrack zones in the order in which they are tried for a new NIC.
+    """Yield the conntrack zones to try for a new NIC, in order of preference.
 
-    A host cannot see the zones of topologies on other hosts. To make collisions unlikely, the first zone is
-    derived from a hash of the topology's name. That zone is in the upper half of the range, because
-    interfaces from topology files use the lowest zones.
+    A host cannot see which zones the topologies on other hosts use. To make collisions unlikely, a hash of
+    the topology's name selects the starting zone. The search starts in the upper half of the range, because
+    the interfaces in topology files use the lowest zones.
     """
     digest = hashlib.blake2b(topology.encode(), digest_size=2).digest()
     start = LAST_ZONE - int.from_bytes(digest, "big") // 2
@@ -305,7 +310,7 @@ class _MemberRowBuilder:
         self._locked_addresses = defaultdict[str, list[str]](list)
 
     def avoid(self, locks: Iterable[Note]) -> None:
-        """Prevent new NICs from getting an IP address or a conntrack zone that the given locks reserve."""
+        """Exclude the IP addresses and conntrack zones in `locks` from allocation to new NICs."""
         for lock in locks:
             kind, _, value = lock.subject.partition(" ")
             if kind == ZONE and value.isdecimal() and len(value) <= len(str(LAST_ZONE)):

@@ -25,7 +25,7 @@ class LocalHandovers(NamedTuple):
 def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[Move, ...]]:
     """Return the records of VMs that have migrated to another host, grouped by topology name.
 
-    `own` can supply the local host's latest records, which are then used instead of its database rows.
+    The database may not have this host's latest records yet. Pass them as `own` to override this host's rows.
     """
     by_topology = defaultdict[str, list[Move]](list)
     stored = map(_decode_move, tables[MOVE].rows.values())

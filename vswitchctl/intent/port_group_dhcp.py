@@ -28,8 +28,8 @@ def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
 def unpack_group_settings(attributes: dict[str, Any]) -> None:
     """Give each port group its DHCP settings, which the database stores in the network's row."""
     settings = attributes["dhcp"].pop(_KEY, {}) if isinstance(attributes["dhcp"], dict) else {}
-    # The DHCP settings of a port group are stored in the network's row.
-    # A cached port group can therefore be outdated although its own row has not changed.
+    # Overwrite the DHCP settings of cached port groups with the settings from the network's row.
+    # A change to the network's row does not invalidate the cached port groups.
     attributes["portgroups"] = {
         name: {**dict(group), "dhcp": settings.get(name)} if name in settings or group.dhcp else group
         for name, group in attributes["portgroups"].items()

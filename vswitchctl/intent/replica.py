@@ -72,10 +72,10 @@ class Replica:
         self._complete = dict[UUID, int]()
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
-        """Track whether a topology's rows have all current columns after a write by this daemon.
+        """Remember whether all database columns of a topology are filled in after a write.
 
-        `whole` is true if the daemon wrote the entire topology, which fills all columns. After a partial
-        write, the rows count as complete only if the previous revision was complete.
+        An older release may have left newer columns empty. Writing the entire topology (`whole`) fills them
+        all. After a partial write, the columns count as filled only if they were filled before.
         """
         if topology is not None and (whole or self._complete.get(topology) == revision - 1):
             self._complete[topology] = revision
@@ -92,8 +92,8 @@ class Replica:
 
         This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        # Read the `unread` flag before the cache, to avoid a race with `_refresh_entries`.
-        # `_refresh_entries` clears the cache first and resets the `unread` flag afterwards.
+        # Check the `unread` flag before reading the cache, or an outdated cache could be returned.
+        # This order is safe because `_refresh_entries` clears the cache before it resets `unread`.
         return None if self._idl.unread else self._intent
 
     def intent(self) -> Mapping[str, Stored]:
@@ -113,9 +113,10 @@ class Replica:
         return self._intent
 
     def documents(self) -> Mapping[str, Stored]:
-        """Return all topologies, including the VMs that joined through libvirt, but ignoring migrations.
+        """Return all topologies as if no VM had migrated.
 
-        Each joined VM is placed on the host that reported the VM first.
+        The result includes the VMs that joined a network through libvirt. Each of these VMs appears on the
+        host that first reported it.
         """
         return {name: joined for name, _, joined in self._with_members(self._refresh_entries().values())}
 
@@ -216,10 +217,10 @@ class Replica:
         return next((entry for entry in entries if entry.part.columns["name"] == name), None)
 
     def _refresh_entries(self) -> dict[UUID, _Entry]:
-        """Update the cache with the rows that any client has changed, and return the cache entries.
+        """Apply the latest database changes to the cache, and return the cache entries.
 
-        The cache is not updated while requested rows are still arriving. Otherwise, the daemon would tear
-        down the missing parts of a topology.
+        The update is skipped while the server is still sending the rows of a topology. Otherwise, the daemon
+        would see an incomplete topology and tear down the parts that have not arrived yet.
         """
         if self._idl.half:
             return self._entries
@@ -242,9 +243,9 @@ class Replica:
         return self._entries
 
     def _entry_from_own_write(self, row: Any) -> _Entry | None:
-        """Build the cache entry of a topology that this daemon has just created, without reading it back.
+        """Build the cache entry of a new topology from the data that this daemon has just written.
 
-        Return None if `row` is not the Topology row that the daemon wrote, or if the row has changed since.
+        Return None if another client created `row`, or if the row has changed since the write.
         """
         part = self._expected
         if part is None or (part.row, part.columns["revision"]) != (row.uuid, row.revision):
@@ -264,7 +265,7 @@ _Value = TypeVar("_Value")
 
 
 def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
-    """Return a copy of `now` in which each unchanged value is the identical object from `before`."""
+    """Return a copy of `now` that reuses the objects in `before` for the unchanged values."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
 

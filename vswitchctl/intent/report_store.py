@@ -72,9 +72,9 @@ class ReportStore(IntentClient):
     def report_tunnels(self, failed: frozenset[tuple[str, str, str]]) -> None:
         """Report this host's failed tunnels, each given as (topology, bridge, bridge).
 
-        Tunnels to hosts whose daemon has never run are omitted. Otherwise, while a thousand hosts start one
-        by one, each host would report all other hosts. A new host reports its own failed tunnels after it
-        starts. Raises Unreachable and ApplyError.
+        A tunnel is skipped if its remote host has never run a daemon. This avoids a flood of reports while a
+        large cluster starts host by host. The remote host reports its own failed tunnels once it has started.
+        Raises Unreachable and ApplyError.
         """
         with self._reading():
             intent, registered = self._replica.intent(), {row.name for row in self._replica.hosts()}

@@ -81,7 +81,7 @@ class Reporter:
         self._worker.wake()
 
     def _repeat_reports(self) -> None:
-        """Queue all reports again. Rows that the database still has are not rewritten."""
+        """Queue all earlier reports again, to restore any reports that the database has lost."""
         with self._lock:
             self._pending = self._written | self._pending
         self._worker.wake()

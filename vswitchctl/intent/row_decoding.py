@@ -109,9 +109,10 @@ def _build_model(part: Part) -> Any:
 
 
 def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
-    """Restore the original tuples of ACL rules that pydantic's validation replaced with equal copies.
+    """Return `checked`, but reuse the tuples of ACL rules from `given` if they are unchanged.
 
-    `given` is the value before the validation, and `checked` is the value after it.
+    `given` is the input of pydantic's validation, and `checked` is the output. pydantic copies tuples, which
+    would defeat the caches that compare with `is`.
     """
     if not isinstance(checked, dict):
         return checked
@@ -174,7 +175,7 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
         yield entity, part.columns["source"]
     for held in part.table.holds:
         parts = part.parts[held.column]
-        # Source locations are cached for each ACL, so only the rules of a changed ACL are read again.
+        # Cache the 'file:line' locations per ACL, to avoid rereading the rules of unchanged ACLs.
         if parts:
             yield from part.work_out(f"sources of {held.column}", _child_sources, name, parts).items()
 
@@ -192,9 +193,9 @@ def _rule_numbers_by_acl(acls: Mapping[Key, Part]) -> dict[str, tuple[int, ...]]
 
 
 def _rule_numbers(rules: Mapping[Key, Part]) -> tuple[int, ...]:
-    """Return the sequence numbers of an ACL's rules, or () if the numbers do not ascend.
+    """Return the sequence numbers of an ACL's rules, or () if they are not strictly increasing.
 
-    All numbers are 0 in rows that were written before the column `place` existed.
+    For example, the result is () for rows from an older release, in which every number is 0.
     """
     ordered = sorted(rules.values(), key=lambda rule: rule.columns["position"])
     numbers = (0, *(rule.columns["place"] for rule in ordered))

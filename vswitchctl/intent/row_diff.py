@@ -1,11 +1,11 @@
 """Compute the OVSDB operations (RFC 7047 section 5.2) that turn stored rows into desired rows.
 
-Rows such as nodes and links have their topology's name in the column `scope`, so that hosts can replicate
-selected topologies. The comparison ignores that column. If an older vswitchctl left the column empty, it is
-filled when the row next changes.
+The comparison ignores the column `scope`. That column names a row's topology, so that hosts can replicate
+selected topologies. If an older release left `scope` empty, the next update of the row fills it in.
 
-The module avoids the Row objects of the ovs library, which take four times as long for a thousand rows. In
-addition, Row objects only log a value of the wrong type, whereas ovsdb-server refuses the value.
+This module builds raw operations, because the Row objects of the ovs library take four times as long for a
+thousand rows. Raw operations also make type errors visible: ovsdb-server rejects them, but Row objects only
+log them.
 """
 
 from __future__ import annotations

@@ -90,10 +90,10 @@ class Part:
     kept: dict[str, Latest[Any]] | None = field(default=None, compare=False)
 
     def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
-        """Return `function(*inputs)`, and cache the result if this row is a topology or an ACL.
+        """Return `function(*inputs)`, reusing the last result if the inputs are the same objects.
 
-        The cached result is reused while the inputs are the same objects. Rows such as nodes and links have
-        no cache, because they are numerous and each cache would be larger than its row.
+        Only topology rows and ACL rows cache results. Other rows are small and numerous, so caches for them
+        would use too much memory.
         """
         if self.table is not TOPOLOGY and self.table is not ACL:
             return function(*inputs)
@@ -109,7 +109,7 @@ class Part:
         is_decoded_topology = self.table is TOPOLOGY and self.decoded is not None
         former = (self.decoded, self.values or {}) if is_decoded_topology else self.former
         if columns.get(EXTRA_KEYS) != self.columns.get(EXTRA_KEYS):
-            # Do not reuse the previously decoded object, because it may contain a removed setting.
+            # Decode from scratch, so that a deleted setting does not survive in the cached object.
             former = None
         # Keep the decoded object if only metadata, such as its line number in the file, has changed.
         # The flows of an unchanged object need not be compiled again.
@@ -118,10 +118,10 @@ class Part:
         return Part(self.table, columns, parts, self.row, decoded, former=former, kept=self.kept)
 
     def keep(self) -> None:
-        """Cache the original Python objects of newly written rows, so that the rows need no decoding.
+        """Fill the decoding cache with the Python objects from which these rows were encoded.
 
-        Call this method only after the rows were stored unchanged. Reusing the original nodes, links and ACLs
-        also avoids compiling them again.
+        The daemon then does not have to decode and compile the objects again. Call this method only after the
+        database has stored exactly these rows.
         """
         if self.table is TOPOLOGY:
             names = (*self.table.columns, *held_attributes(self.table))
@@ -327,7 +327,10 @@ def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ..
 
 
 def _items(held: ChildColumn, value: Any) -> list[_Item]:
-    """List the nested objects that belong in one database column, such as the bridges among all nodes."""
+    """Return the objects in `value` that are stored in the database column `held`.
+
+    For example, if `value` contains all nodes and the column is `bridges`, only the bridges are returned.
+    """
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
     elif held.form == "named":
@@ -343,10 +346,10 @@ def _items(held: ChildColumn, value: Any) -> list[_Item]:
 
 @cache
 def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
-    """Map each attribute that holds nested objects to the database columns that store these objects.
+    """Group the child columns of a table by the model attribute that they store.
 
-    For example, `nodes` maps to `bridges`, `vms` and further columns. The rows in these columns share one
-    sort order.
+    For example, the attribute `nodes` is split over the columns `bridges`, `vms` and others. The rows of one
+    attribute are sorted together, across its columns.
     """
     result: dict[str, list[ChildColumn]] = {}
     for held in table.holds:

@@ -70,9 +70,9 @@ def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
     subsequence of the offsets (Fredman 1975).
     """
     valid_offsets = range(1, MAX_RULES - len(places) + 2)
-    # `lowest[n]` is the lowest value that ends a non-decreasing subsequence of length n + 1.
+    # `lowest[n]` is the smallest final offset among the subsequences of length n + 1 found so far.
     lowest: list[int] = []
-    last: list[int] = []  # `last[n]` is the index of the rule that ends the best subsequence of length n + 1.
+    last: list[int] = []  # `last[n]` is the index of the rule whose offset is `lowest[n]`.
     predecessors: dict[int, int] = {}
     for index, place in enumerate(places):
         if place is None or place - index not in valid_offsets:

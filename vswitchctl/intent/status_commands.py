@@ -174,10 +174,10 @@ def _row_matches(row: Any, columns: Mapping[str, Value]) -> bool:
 def await_removal(
     replica: Replica, topology: str, hosts: Collection[str], generation: int
 ) -> Iterator[Operation]:
-    """Yield the operations that insert a status row for each host that must remove a topology.
+    """Yield OVSDB operations that mark the removal of a topology as pending on each host.
 
-    Each host deletes its row when the removal is complete. A host on which no daemon has ever run gets no
-    row.
+    Each host gets a status row, and deletes the row once it has removed the topology. Hosts that have never
+    run a daemon are skipped.
     """
     for host in sorted({row.name for row in replica.hosts()} & set(hosts)):
         where = [["topology", "==", topology], ["host", "==", host]]

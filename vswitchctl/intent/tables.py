@@ -434,9 +434,9 @@ CLAIM = Table(
     "Claim", None, {}, stored=("host", "device", "topology", "entity"), identity="device", order="host"
 )
 CLAIMS = "claims"
-"""The column of table Topology that lists the topology's reserved resources, such as devices.
+"""The column that lists the resources, such as host devices, that a topology has reserved.
 
-The reservations are computed and are not an attribute of the topology, so `TOPOLOGY.holds` omits the column.
+The column is not in `TOPOLOGY.holds`, because its content is computed and has no model attribute.
 """
 
 TOPOLOGY = Table(
@@ -466,9 +466,11 @@ TOPOLOGY = Table(
     ),
 )
 UNSCOPED_TABLES = frozenset((TOPOLOGY, CLAIM))
-"""The tables that do not need the column `scope`, by which hosts select the rows to replicate.
+"""The tables that have no need for the column `scope`.
 
-Topology rows are selected by their list of hosts. Claim rows are read only by clients that write topologies.
+In other tables, `scope` names a row's topology, so that a host can replicate only its own topologies.
+Topology rows are filtered by their list of hosts instead. Claim rows are needed only by clients that write
+topologies.
 """
 
 HOST = "Host"
@@ -489,10 +491,9 @@ ROLES = "RBAC_Role"
 PERMISSIONS = "RBAC_Permission"
 STATUS_TABLES = frozenset((HOST, APPLIED, TOKENS, ROLES, PERMISSIONS))
 STATUS_COLUMNS = frozenset(("applied",))
-"""These tables and columns hold status or access rights, so updates to them change no topology.
+"""The tables and columns that store status or access rights rather than topology settings.
 
-Daemons before schema 1.10 report their status in the column `applied` of table Topology. Later daemons use
-separate rows.
+The column `applied` of table Topology is where daemons reported their status before schema 1.10.
 """
 
 HISTORY = "History"

@@ -33,9 +33,9 @@ class TopologyStore(IntentClient):
             return self._replica.intent()
 
     def documents(self) -> Mapping[str, Topology]:
-        """Return all topologies, including the VMs that joined through libvirt, but ignoring migrations.
+        """Return all topologies as if no VM had migrated.
 
-        Raises Unreachable.
+        The result includes the VMs that joined a network through libvirt. Raises Unreachable.
         """
         with self._reading():
             return {name: stored.topology for name, stored in self._replica.documents().items()}

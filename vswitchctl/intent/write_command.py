@@ -67,7 +67,7 @@ class DocumentWrite:
     topology: Topology
     sources: Mapping[str, str]
     exact: bool = False
-    """If true, nodes that were added individually are deleted unless the new topology lists them."""
+    """If true, delete every node that `topology` does not list, even nodes added by separate requests."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +91,7 @@ class EntityWrite:
 
 
 class _Change(NamedTuple):
-    """A set of changes, together with the resulting topology and the file and line of each object."""
+    """A change to a topology, and its result. `sources` maps each object to its 'file:line'."""
 
     change_set: ChangeSet
     topology: Topology
@@ -142,8 +142,8 @@ class WriteCommand(IntentCommand):
             before = self._existing(request, before)
             change = _entity_change(request, before)
         is_new = before is None or before.topology != change.topology
-        # If a retry finds its change already stored, the first attempt succeeded and only its reply was lost.
-        # A retry of a successful write must not check the preconditions again.
+        # Skip the precondition check if a retry finds that the change is already stored.
+        # An earlier attempt may have stored the change even though the server's reply was lost.
         if is_new or not self._tried:
             self._check_preconditions(change.change_set, before, old_generation, waiting)
         self._tried = True
@@ -170,8 +170,8 @@ class WriteCommand(IntentCommand):
             txn.add_op(operation)
         if old_rows is None:
             self._replica.expect(rows)
-        # Setting `self.row` lets the cache record that the topology's rows have all current columns.
-        # A partial write that changed nothing cannot rule out columns that an older release left empty.
+        # Set `self.row` so that the cache can track whether all columns of the topology are filled in.
+        # Use None after a partial write without changes, which says nothing about empty columns.
         self.row = (old_rows or rows).row if rows_differ or self.is_document else None
 
     def _document_change(self, request: DocumentWrite, before: Stored | None) -> _Change:
@@ -278,13 +278,13 @@ class WriteCommand(IntentCommand):
         self, change: ChangeSet, before: Stored | None, after: Stored, past: StoredHistory | None
     ) -> list[Operation]:
         """Return the OVSDB operations that record a change and its undo patch in the topology's history."""
-        # To stay small, the undo patch for a single node does not record the order of all nodes and links.
-        # A rollback puts an individually removed node back at the end of the node list.
+        # To save space, the history omits the order of nodes and links if only one node is written.
+        # As a result, undoing the deletion of one node puts that node at the end of the node list.
         ordered = SECTIONS if self.is_document else {*POLICY_SECTIONS, *change.order}
         if before is None:
             old, new = Form(), outline_of(after.topology)
         else:
-            # Recompute the changed line numbers, because the database keeps them only for existing objects.
+            # Compare the stored 'file:line' locations, which cover only the objects that exist.
             if after.sources is not before.sources:
                 change = replace(change, sources=source_changes(after.sources, before.sources))
             if after.generation == before.generation:
@@ -322,15 +322,16 @@ def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
 def _amend_history(
     change: ChangeSet, before: Stored, after: Stored, past: StoredHistory | None
 ) -> list[Operation]:
-    """Return the OVSDB operations that update the latest undo patch after a cosmetic edit.
+    """Return the OVSDB operations that adjust a topology's history after a cosmetic edit.
 
-    A cosmetic edit changes only file locations or the order of names, and creates no new version of the
-    topology.
+    A cosmetic edit only moves or reorders definitions in the topology file. It creates no new version, so the
+    patch that restores the previous version must be updated instead.
     """
     previous = before.generation - 1
     if past is None or not past.fits(before.generation) or previous not in past.rows:
         return []
-    # No settings have changed here, so a node counts as changed only if its interfaces were reordered.
+    # If nothing was reordered, only the 'file:line' locations in the undo patch need an update.
+    # In a cosmetic edit, `change.entities` lists a node only if its interfaces were reordered.
     if not change.order and "nodes" not in change.entities:
         return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)

@@ -46,7 +46,7 @@ def main() -> None:
         sys.exit(1)
     null = os.open(os.devnull, os.O_RDWR)
     for stream in range(3):
-        # The process that started the lab host waits until the standard streams are closed.
+        # Redirect the standard streams to /dev/null, because the caller waits for them to close.
         os.dup2(null, stream)
     # Ignoring SIGCHLD makes the kernel reap the child processes (see sigaction(2)).
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
@@ -67,7 +67,7 @@ def _lock(path: Path) -> None:
 
 
 def _set_up(directory: Path) -> None:
-    mount("none", "/", flags=MS_REC | MS_PRIVATE)  # Later mounts stay in this mount namespace.
+    mount("none", "/", flags=MS_REC | MS_PRIVATE)  # Hide the lab host's mounts from the real host.
     for name in EMPTY_DIRECTORIES:
         empty_directory = directory / name
         empty_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -78,7 +78,7 @@ def _set_up(directory: Path) -> None:
         upper, work = directory / name, directory / f".{name}"
         mount("overlay", f"/{name}", "overlay", f"lowerdir=/{name},upperdir={upper},workdir={work}")
     mount("proc", "/proc", "proc")
-    mount("sysfs", "/sys", "sysfs")  # A new sysfs mount shows the devices of this network namespace.
+    mount("sysfs", "/sys", "sysfs")  # Make /sys show the lab host's own network devices.
     mount("tmpfs", "/run", "tmpfs", "mode=755")
     Path("/run/netns").mkdir()
     # Let tools such as ovs-vsctl(8) find the daemon's Open vSwitch sockets at the standard path.

@@ -72,7 +72,7 @@ class Lab:
     def file(self) -> str:
         """Return the path of the topology file from which the lab was created.
 
-        The path is empty if the lab's startup was interrupted before the plan was saved.
+        Return '' if the lab's startup was interrupted before the path was saved.
         """
         try:
             return self.plan.file
@@ -199,7 +199,8 @@ class Lab:
             report(host.name, "libvirtd")
             self._run(plan, host, (*libvirt.START, libvirt.LISTEN), report)
         if "daemon" in machine.processes() and not answers(machine.path(API_SOCKET)):
-            # Kill a daemon left over from an interrupted `vswitchctl up`, because it cannot report readiness.
+            # An interrupted `vswitchctl up` can leave a daemon that never reports that it is ready.
+            # Kill the unresponsive daemon, so that a new daemon is started below.
             machine.kill("daemon")
         if any(_find_host_faults(plan, self._host_view(host))):
             self._run(plan, host, ("vswitchctl", "up"), report)
@@ -293,7 +294,7 @@ def _add_lines(file: Path, lines: Sequence[str]) -> None:
 
 
 def _find_host_faults(plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
-    """Yield a fault if the lab host is powered off, or else a fault for each stopped program."""
+    """Yield the faults of a lab host: either the host is powered off, or programs have stopped."""
     if host.pid is None:
         yield LabFault(kind="host", hosts=(host.name,))
         return

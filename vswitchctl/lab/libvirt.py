@@ -53,8 +53,8 @@ def files(name: str, address: str) -> dict[str, str]:
     return {
         "etc/libvirt/libvirtd.conf": _LIBVIRTD_CONF.format(uuid=host_uuid, address=address),
         "etc/libvirt/qemu.conf": QEMU_CONF,
-        "var/log/libvirt/libvirtd.log": "",  # libvirtd does not create its log directory.
-        "var/lib/libvirt/boot/.keep": "",  # virt-install --cloud-init writes its seed into this directory.
+        "var/log/libvirt/libvirtd.log": "",  # Create the log directory, because libvirtd does not.
+        "var/lib/libvirt/boot/.keep": "",  # `virt-install --cloud-init` needs this directory.
         "etc/passwd": _read_with_owner_entry(Path("/etc/passwd"), f"{_OWNER}:x:64055:64055::/:/bin/false"),
         "etc/group": _read_with_owner_entry(Path("/etc/group"), f"{_OWNER}:x:64055:"),
     }

@@ -137,7 +137,7 @@ class Machine:
             return
         for name in OVERLAY_DIRECTORIES:
             (self.directory / name).mkdir(exist_ok=True)
-            # overlayfs requires an empty work directory.
+            # Recreate the work directory, because overlayfs requires it to be empty.
             shutil.rmtree(self.directory / f".{name}", ignore_errors=True)
             (self.directory / f".{name}").mkdir()
         for path, text in files.items():
@@ -166,9 +166,9 @@ class Machine:
             signal.pidfd_send_signal(init.pidfd, signal.SIGKILL)
             poll = select.poll()
             poll.register(init.pidfd, select.POLLIN)
-            # The init process exits only after all other processes of the lab host have been reaped.
-            # If the lab runs in a container, commands that entered from outside may never be reaped.
-            # Treat the lab host as stopped once only zombie processes remain.
+            # Treat the lab host as stopped once init has exited or only zombie processes remain.
+            # The init process cannot exit until all other processes of the lab host have been reaped.
+            # In a container, a command that was started from outside the lab host may never be reaped.
             for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
                 if poll.poll(seconds * 1000) or not any(
                     process.runs for process in _list_processes(init.pid)
@@ -194,7 +194,7 @@ class Machine:
         try:
             while True:
                 self.cut_power()
-                # Take the lock file, so that an init process that is just starting cannot lock it and exits.
+                # Hold the file lock to prevent a restart. A new init process exits if the lock is taken.
                 with suppress(BlockingIOError):
                     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     break

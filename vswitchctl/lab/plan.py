@@ -50,9 +50,9 @@ The subnets are reserved by RFC 3927, RFC 2544 and RFC 6598.
 """
 
 DEFAULT_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
-"""The prefix length, by IP version, that is assumed if a host's address has no prefix length.
+"""The default prefix lengths for the IPv4 and IPv6 addresses of hosts.
 
-A shorter prefix is used if that is necessary to put these hosts in one subnet.
+All addresses without a prefix length must fit in one subnet. The lab shortens the prefix if they do not fit.
 """
 
 _Address = IPv4Address | IPv6Address

@@ -110,7 +110,7 @@ def _create_veth_pair(device: str, port: str, mtu: int, far: int) -> None:
 
 def _plug_port(port: str, switch: str) -> None:
     with IPRoute() as links:
-        # The port does not exist while its lab host is powered off.
+        # Skip the port if it is missing, which happens while its lab host is powered off.
         for index in links.link_lookup(ifname=port):
             links.link("set", index=index, master=_index(links, switch), state="up")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:

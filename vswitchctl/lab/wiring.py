@@ -240,7 +240,7 @@ def _plug(host: LabHost) -> None:
     bridges: dict[Wire, str] = {"link": _bridge_name(host.segment), "mgmt": MANAGEMENT_BRIDGE}
     with IPRoute() as links:
         for wire, bridge in bridges.items():
-            # The port does not exist while its lab host is powered off.
+            # Skip the port if it is missing, which happens while its lab host is powered off.
             for port in links.link_lookup(ifname=_port_name(wire, host)):
                 links.link("set", index=port, master=_index(links, bridge), state="up")
 
@@ -256,7 +256,7 @@ def _block_traffic(wire: Wire, a: LabHost, b: LabHost) -> None:
         if table in _list_blocking_tables(rules):
             return
         rules.table("add", name=table)
-        # The postrouting hook sees both bridged frames and frames from the underlay's router.
+        # Filter in the postrouting hook, because it sees both bridged and routed packets.
         rules.chain("add", table=table, name="out", hook="postrouting", type="filter", policy=NF_ACCEPT)
         for source, to in ((_source_address(wire, a), b), (_source_address(wire, b), a)):
             out = _match_expressions(

@@ -37,10 +37,10 @@ LOG = logging.getLogger(__name__)
 MACS_ROUTE = "/api/v1/macs"
 
 ANNOUNCED_STATES = (GuestState.RUNNING, GuestState.COMING)
-"""The VM states in which this host sends RARP announcements for a VM that has migrated here.
+"""The states in which a VM that has migrated to this host is announced with RARP.
 
-The announcements are sent even while the VM is still paused. Until then, physical switches send the VM's
-frames to the source host, where the frames would be lost.
+The host does not wait for the VM to resume. Physical switches keep sending the VM's traffic to the old host
+until they see the RARP frames, and that traffic is lost.
 """
 
 _Key = tuple[str, str]
@@ -83,7 +83,7 @@ class ArrivedVms:
         Return, for each VM, how many dynamically learned MAC addresses were announced.
         """
         guests, announced = tuple(guests), {}
-        if self._known is None:  # VMs that have never migrated need no announcement when the daemon starts.
+        if self._known is None:  # At startup, skip the RARP frames for VMs that have never migrated.
             self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:
             stored, key = intent.get(guest.topology), _key(guest)
@@ -125,10 +125,10 @@ class ArrivedVms:
         self._behind[_key(guest)] = _LearnedMacs(macs, now)
 
     def _announce(self, guest: Guest, stored: Stored) -> int:
-        """Send a RARP frame for each configured and each learned MAC address of a migrated VM.
+        """Send a RARP frame for each MAC address of a migrated VM, whether configured or learned.
 
-        Return the number of learned addresses. The frames can be sent at once, because the VM's ports accept
-        frames even before the VM runs on this host.
+        Return the number of learned addresses. There is no need to wait for the VM to resume, because its
+        ports already accept frames.
         """
         learned_macs = self._behind.pop(_key(guest), _LearnedMacs({}, 0.0)).macs
         announce_now(self.loop, self._build_frames(guest, stored, learned_macs))

@@ -168,8 +168,8 @@ class MigrationCoordinator(Watcher):
 
 
 def _ports(done: Pass) -> tuple[object, ...]:
-    """Return the existing and the desired OVS ports after a reconcile pass, to detect port changes.
+    """Return the actual and the desired OVS ports of a reconcile pass.
 
-    Unchanged ports are returned as the same Python objects, so callers can compare them with `is`.
+    To detect port changes, compare each of the two values with `is` against an earlier result.
     """
     return done.ovs and done.ovs.ofports, done.desired.ovs.ports

@@ -46,10 +46,10 @@ class OutgoingMigrations:
     def __init__(
         self, host: str, handover: Callable[[Move], str], paused: Callable[[str, float], int | None]
     ) -> None:
-        """Create the tracker for the migrations away from `host`.
+        """Create a tracker for the outgoing migrations of `host`.
 
-        The callback `handover` looks up the database ID of a VM's move to another host. The callback `paused`
-        returns the downtime that libvirt measured for a VM.
+        The callback `handover` returns the UUID of the database row that stores a `Move`. The callback
+        `paused` returns a VM's downtime, as measured by libvirt.
         """
         self.kept: tuple[Departure, ...] = ()
         self.aborted: Queue[str] = Queue()
@@ -82,7 +82,7 @@ class OutgoingMigrations:
                     self._ways.pop(key, None)
 
     def _has_left(self, guest: Guest) -> bool:
-        """Return whether libvirt has already migrated a VM away that is still assigned to this host."""
+        """Return whether libvirt reports that the VM has migrated away from this host."""
         last_running = self._last_seen_running.get((guest.topology, guest.node))
         return (
             guest.state is GuestState.ABSENT
@@ -117,9 +117,10 @@ class OutgoingMigrations:
         return len(self.kept) > former_count
 
     def _record_departure(self, migration: _OutgoingMigration, now: float) -> bool:
-        """Record the departure of a VM, and return whether the record was added.
+        """Record that a VM has left this host, and return True.
 
-        The record is postponed while libvirt may still report the downtime of the VM.
+        Return False without recording anything if this host is still waiting for libvirt to report the VM's
+        downtime.
         """
         downtime_ms = self._paused(migration.domain, migration.ran) if migration.domain else 0
         if downtime_ms is None and now < migration.cleared + MEASURED_SECONDS:

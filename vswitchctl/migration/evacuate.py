@@ -91,7 +91,7 @@ class Evacuation:
         request = MigrationRequest(to=to, **self._request.way())
         for step in self._migrate(guest, request):
             self._report_progress(guest, to, step)
-            # Repeat the abort at each update, in case an earlier abort came before the migration began.
+            # Abort again at each progress message, because an abort has no effect before a migration starts.
             if self._stopping.is_set() and step.phase != "done":
                 self._abort(guest)
 

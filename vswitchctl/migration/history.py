@@ -1,7 +1,7 @@
-"""Record the migrations to this host in the database, the event log and the Prometheus metrics.
+"""Record incoming migrations in the database, the event log and the Prometheus metrics.
 
-Recording does not block, because a background thread writes to the database. A migration's record is not
-written between the VM's handover to this host and the moment when the VM resumes.
+A background thread writes to the database, so recording never blocks. While a VM is switching over to this
+host, writes of its record are postponed until the VM resumes.
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ class MigrationHistory:
             key, move = (guest.topology, guest.node), find_last_handover(guest)
             migration, number = self._ways.get(key), 0 if move is None else move.number
             self._handover_numbers[key] = number
-            # A migrating namespace is not reported in advance, so its record starts when it has moved here.
+            # Also start a record after a completed move, because namespaces arrive without prior notice.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
@@ -250,7 +250,7 @@ class MigrationHistory:
         self._departures.aborted.put(migration)
 
     def renewed(self, zones: Collection[int]) -> None:
-        """Record that a migrated VM's traffic has refreshed all copied conntrack entries in `zones`."""
+        """Record that the copied connections in `zones` have all seen traffic since the VM migrated."""
         for key, migration in list(self._ways.items()):
             if migration.record.open or migration.unrenewed.isdisjoint(zones):
                 continue
@@ -293,7 +293,7 @@ class MigrationHistory:
         return _IncomingMigration(with_step(record, Step.COMING, 0), time.monotonic())
 
     def _counted(self, migration: _IncomingMigration) -> MigrationView:
-        """Return the migration's record, updated with the connection transfers since the previous call."""
+        """Return the migration's record, updated with the latest results of copying conntrack entries."""
         if not migration.transfers:
             return migration.record
         untransferred = sum((zone.left for zone in migration.taken.values()), Counter[str]())

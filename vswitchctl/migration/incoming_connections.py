@@ -49,9 +49,10 @@ The delay keeps this work out of the busy startup phase.
 """
 
 FINAL_TRANSFER_TIMEOUT = scaled(30.0)
-"""The seconds after which this host stops requesting the final conntrack changes of a migrated VM.
+"""How long, in seconds, to retry fetching a migrated VM's last conntrack updates.
 
-By then, the UDP and ICMP entries have expired. TCP connections continue with the entries from the first copy.
+Further retries would gain little. UDP and ICMP entries have expired by then, and TCP connections keep working
+with the entries that were copied earlier.
 """
 
 _Key = tuple[str, str]
@@ -120,8 +121,8 @@ class ConnectionReceiver:
     def expect(self, guests: Collection[Guest], arrivals: Collection[Arrival]) -> None:
         """Schedule the copying of conntrack entries for the VMs that are migrating to this host.
 
-        Call this method before writing `arrivals` to the database. Once the source host sees these records,
-        it may hand a VM over at any time, even if a later step fails on this host.
+        Call this method before writing `arrivals` to the database. That write allows the source host to hand
+        the VMs over at any time, so the copying must already be scheduled.
         """
         expected_keys, intent = {(arrival.topology, arrival.node) for arrival in arrivals}, self.read()
         moves = {move for guest in guests for move in guest.moves}
@@ -129,7 +130,7 @@ class ConnectionReceiver:
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
-                # A migrating namespace is created here only after its move, so it has no arrival report.
+                # Detect an incoming namespace by its Move record, because it is never listed in `arrivals`.
                 last_move = max(guest.moves, key=lambda move: move.number, default=None)
                 if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
@@ -146,12 +147,12 @@ class ConnectionReceiver:
         self._worker.wake()
 
     def expected(self) -> Set[tuple[str, str]]:
-        """Return (topology, node) for each VM or namespace whose connection transfer is unfinished."""
+        """Return (topology, node) for each VM or namespace that is waiting for its conntrack entries."""
         with self._lock:
             return {(topology, split_end(end)[0]) for topology, end in self._coming}
 
     def tell(self, migrations: MigrationHistory) -> None:
-        """Report the progress of the conntrack copies since the last call to the migration history."""
+        """Pass the new results of copying conntrack entries to the migration history."""
         with self._lock:
             (transfers, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
         for transfer in transfers:
@@ -283,10 +284,10 @@ class ConnectionReceiver:
         )  # fmt: skip
 
     def _release_renewed_zones(self) -> None:
-        """Delete the temporary flows for a migrated VM's connections once the flows are no longer needed.
+        """Delete the temporary OpenFlow flows that keep a migrated VM's connections working.
 
-        The flows of a conntrack zone are needed until traffic has refreshed all entries that were copied into
-        the zone.
+        The flows of a conntrack zone are deleted once every copied connection in the zone has seen traffic on
+        this host.
         """
         table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
@@ -304,7 +305,7 @@ class ConnectionReceiver:
 
 
 def _has_timed_out(interface: _IncomingInterface) -> bool:
-    """Return whether the final connection transfer has failed for so long that this host should give up."""
+    """Return whether it is time to give up fetching an interface's last conntrack updates."""
     now = time.monotonic()
     interface.since = interface.since or now
     if now - interface.since < FINAL_TRANSFER_TIMEOUT:

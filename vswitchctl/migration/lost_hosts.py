@@ -1,7 +1,7 @@
-"""Detect dead hosts that still have migrated VMs assigned to them.
+"""Detect that a host has died while the database still assigns migrated VMs to it.
 
-For example, the topology file puts a VM on host A, and the VM migrates to host B. If the VM later runs on A
-while the database still assigns it to B, then B may be dead.
+For example, a VM migrates from its configured host A to host B. Then B crashes, and the VM is restarted on A.
+B cannot hand the VM back, so A has to detect that B is dead.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.time_scale import scaled
 
 HANDBACK_TIMEOUT: Final = scaled(3.0)
-"""The seconds to wait for another host to hand back a VM before checking if that host is dead."""
+"""How long, in seconds, a VM may run here while the database assigns it to another host.
+
+After this time, the daemon checks whether the other host is dead.
+"""
 
 
 class LostHosts:

@@ -1,7 +1,7 @@
 """Determine the migration state of network namespaces that move between hosts.
 
-libvirt reports the location of VMs, but not of namespaces. A namespace moves only on request, so it is on the
-host to which it was last handed over.
+libvirt does not track namespaces. A namespace moves only when a user requests it, so the latest move in the
+database tells where the namespace is.
 """
 
 from __future__ import annotations

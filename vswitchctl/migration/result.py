@@ -13,7 +13,10 @@ from vswitchctl.model.views.vms import MigrationProgress
 from vswitchctl.time_scale import scaled
 
 RECORD_TIMEOUT = scaled(15.0)
-"""The seconds to wait for both hosts to complete a migration record, which is slow on a busy host."""
+"""How long, in seconds, to wait for the source and destination hosts to record a migration.
+
+The timeout is generous, because a busy host is slow to write the record.
+"""
 
 
 def with_record(
@@ -23,10 +26,10 @@ def with_record(
     names: Collection[str],
     aborted: Callable[[str], None],
 ) -> Generator[MigrationProgress, None, None]:
-    """Yield the progress of a migration, and attach the migration record to the last message.
+    """Yield a migration's progress messages, and attach its history record to the last message.
 
-    A record exists only if the VM is in a topology. `names` contains the name and the UUID of the domain. If
-    the migration is aborted, `aborted` is called with the ID of the record.
+    Only VMs that belong to a topology have a record. `names` contains the VM's name and UUID. The callback
+    `aborted` receives the record's ID if the migration is aborted.
     """
     is_recorded = any(
         isinstance(node, Vm) and node.domain in names

@@ -107,7 +107,7 @@ class MigrationStarter:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
         uri, transfer = self._migration_uris(request, hosts[request.to].address.rpartition(":")[0])
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
-        # A shut-off VM has no migration record to wait for, because its ports move only when it starts.
+        # Do not wait for a migration record if the VM is shut off. Its ports move at its next start.
         if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
@@ -309,7 +309,10 @@ def _restrict_destinations(allowed: frozenset[str], wanted: Collection[str]) -> 
 
 
 def _no_bridge_error(host: str, guest: str, others: Collection[str]) -> UserError:
-    """Build the error for a destination host without a suitable bridge. `others` are the valid hosts."""
+    """Return the error that says that `host` has no bridge for a migrating VM or namespace.
+
+    The error suggests the hosts in `others` as alternative destinations.
+    """
     remedy = (
         suggest_name(host, sorted(others), "choose one of these hosts:")
         or "link a bridge on the destination host to the same overlay as the bridge on the source host"
