@@ -19,7 +19,10 @@ VENDOR_DIRECTORY = PAGE_DIRECTORY / "static" / "vendor"
 
 SCRIPT_NAME = "cytoscape.js"
 CHECKSUM_NAME = "cytoscape.integrity"
-"""The name of the file that stores the installed library's checksum from package-lock.json."""
+"""The name of the file that records which Cytoscape.js version is installed.
+
+The file contains the package's checksum, copied from package-lock.json.
+"""
 
 NPM_FILES = ("package.json", "package-lock.json", ".npmrc")
 NPM_TIMEOUT = 300

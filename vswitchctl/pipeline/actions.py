@@ -372,14 +372,20 @@ def controller(userdata: bytes, meter: int = 0) -> Action:
 
 
 OFPP_TABLE = 0xFFF9
-"""The reserved port number for the flow table. Nicira actions use the 16-bit numbers of OpenFlow 1.0."""
+"""The reserved OpenFlow port TABLE, which stands for the switch's own flow tables.
+
+This is the 16-bit number from OpenFlow 1.0, because Nicira actions use 16-bit port numbers.
+"""
 
 _FORCE_CLONE = _encode_nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
-"""A dummy action that stops Open vSwitch from optimizing away a clone action.
+"""A dummy action that forces Open vSwitch to really copy the packet in a clone action.
 
-Open vSwitch clones a packet in the datapath only for actions that it cannot undo (reversible_actions in
-ofproto-dpif-xlate.c). It overlooks meters that are reached through a resubmit. The dummy action,
-output(port=table,max_len=14), sends nothing, but counts as impossible to undo.
+Open vSwitch skips the copy if it considers all actions in the clone reversible (reversible_actions in
+ofproto-dpif-xlate.c). That check misses a meter behind a resubmit, so the meter could drop the original
+packet.
+
+The dummy action is output(port=table,max_len=14). It sends nothing, but Open vSwitch considers it
+irreversible.
 """
 
 
@@ -407,9 +413,9 @@ def drop() -> Action:
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """One match or action that a learn action puts into the learned flow.
+    """An argument of a learn action, which adds one match or one action to the learned flow.
 
-    `matches` names the field that the learned flow matches, and `sets` names the field that it writes.
+    `matches` is the name of the field to match, and `sets` is the name of the field to write.
     """
 
     parts: tuple[Part, ...]

@@ -40,7 +40,10 @@ class App(Protocol):
 
 @runtime_checkable
 class MeterApp(Protocol):
-    """An app whose flows use meters. `meters` is a pure function that yields the meters of one bridge."""
+    """A plugin that uses OpenFlow meters.
+
+    The method `meters` yields the meters for one bridge, and must be a pure function.
+    """
 
     def meters(self, switch: Switch) -> Iterator[Meter]: ...
 
@@ -58,10 +61,10 @@ class Part(NamedTuple):
 
 
 class Parts(NamedTuple):
-    """A list of items, such as ports, whose OpenFlow flows are cached separately for each item.
+    """A list of items, such as ports, that each have their own cached group of OpenFlow flows.
 
-    `part` is a pure function that returns the flow group for one item. It is not called again while the item
-    remains the same Python object.
+    `part(item)` returns an item's group, and must be a pure function. Its result is cached by the item's
+    object identity.
     """
 
     items: Sequence[Any]
@@ -69,7 +72,7 @@ class Parts(NamedTuple):
 
 
 def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
-    """Flatten a mix of single flow groups (`Part`) and lists of groups (`Parts`) into single groups."""
+    """Yield each flow group (`Part`), expanding every `Parts` list into its groups."""
     for group in parts:
         if isinstance(group, Parts):
             yield from map(group.part, group.items)

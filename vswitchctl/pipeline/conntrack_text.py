@@ -59,7 +59,7 @@ def parse_connection(line: str) -> Connection:
             int(dport_text),
         )
         reply_src, reply_dst, reply_sport, reply_dport = dst, src, dport, sport
-        if reply != [destination, source, dport_text, sport_text]:  # The connection uses NAT.
+        if reply != [destination, source, dport_text, sport_text]:  # NAT changed the reply tuple.
             reply_src, reply_dst, reply_sport, reply_dport = (
                 canonical_address(reply[0]),
                 canonical_address(reply[1]),

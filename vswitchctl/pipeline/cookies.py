@@ -45,9 +45,9 @@ MASK = 0xFF << 56
 RULE_BITS = 16
 
 LEARNED_RULE = 0xFFFF
-"""The reserved rule number in a flow cookie that marks the flow as created by a learn action.
+"""The rule number in the cookies of flows that a learn action created.
 
-The daemon does not install learned flows, and does not delete them as stale.
+The switch adds these flows by itself, so the daemon must not delete them as stale.
 """
 
 
@@ -57,9 +57,9 @@ def _hash_owner(owner: Owner) -> int:
 
 
 _cached_owner_hash = lru_cache(maxsize=65536)(_hash_owner)
-"""A cached version of the function that hashes an object's name into a flow cookie.
+"""A cached version of `_hash_owner`, which hashes a topology object's name into a flow cookie.
 
-Use it only for objects that have flows, so that the many objects without flows do not fill the cache.
+Call it only for objects that have flows. Other objects are numerous and would waste cache space.
 """
 
 
@@ -90,9 +90,9 @@ def without_rule(value: int) -> int:
 
 
 def beginning(owner: Owner) -> bytes:
-    """Return the first 6 bytes of the cookie, which all flows of one topology object have in common.
+    """Return the 6-byte cookie prefix that all flows of a topology object share.
 
-    An encoded flow value (`FlowValue`) starts with these bytes.
+    A `FlowValue` begins with the cookie, so it begins with this prefix too.
     """
     return cookie(owner).to_bytes(8, "big")[: -RULE_BITS // 8]
 
@@ -150,7 +150,7 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
 def shown_rule(owner: Owner | None, rule: int) -> int:
     """Convert a flow's internal rule number to the number that users see.
 
-    The two differ only for routers. Users see routes and NAT rules numbered by their list position in the
-    topology file.
+    For a route or a NAT rule, users see its list position in the topology file. All other numbers are
+    returned unchanged.
     """
     return place_in_list(rule) if owner is not None and owner.entity.startswith("routers/") else rule

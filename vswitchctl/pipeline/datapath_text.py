@@ -16,10 +16,10 @@ _FLOW = re.compile(
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
 )
 _UNNAMED_KEY = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
-"""A pattern for kernel match fields that ovs-vswitchd prints without a name and cannot parse.
+"""A pattern for kernel match fields that ovs-vswitchd does not know, such as `key32(00 00/00 00)`.
 
-For example, on Linux 5.18 and later, IPv6 extension headers appear as `key32(00 00/00 00)`. See
-format_generic_odp_key in lib/odp-util.c.
+ovs-vswitchd prints these fields by number, but rejects them as input. Linux 5.18 and later use key32 for IPv6
+extension headers. See format_generic_odp_key in lib/odp-util.c.
 """
 
 _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
@@ -37,7 +37,8 @@ as forwarding.
 _LENGTH_CHECK = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
 """A pattern for the datapath action check_pkt_len, which branches on the packet length.
 
-Drop detection ignores the branch for oversized packets, because they always go to the controller.
+Oversized packets always go to the controller, so only the branch for normal packets shows whether a flow
+drops traffic.
 """
 
 _DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
@@ -136,10 +137,10 @@ def wildcarded(key: str) -> frozenset[str]:
 
 
 def partly_masked(key: str) -> dict[str, str]:
-    """Return the mask of each header field that a megaflow matches only partly.
+    """Return the masks of a megaflow's partly wildcarded header fields.
 
-    The kernel datapath prints zeroes for the wildcarded bits, so the printed value may not belong to a real
-    packet. The mask of an IP address is returned as a prefix length, or as '' if the mask is not a prefix.
+    The kernel prints wildcarded bits as zeroes, so a packet to 10.1.2.3 may appear as 10.0.0.0. An IP address
+    mask is returned as a prefix length, or as '' if it is not a prefix.
     """
     return {
         header: _mask_text(mask)

@@ -43,7 +43,7 @@ _COOKIE = "cookie"
 
 
 class _FieldMatch:
-    """Merges a flow's matches on different bits of the same field into one value/mask pair."""
+    """A builder that combines several bit ranges of one match field into a single value and mask."""
 
     def __init__(self, field: Field) -> None:
         self.field = field
@@ -145,9 +145,9 @@ def _check_actions(table: Table, actions: Sequence[Action], goto: Table | None) 
 
 
 def _resolve_next(table: Table) -> Table:
-    """Return the first built-in table of the next pipeline stage, as the target of `goto=NEXT`.
+    """Resolve `goto=NEXT` to the first built-in table of the next pipeline stage.
 
-    `inserted_tables.py` may later change the target to a plugin's table.
+    `inserted_tables.py` may later redirect the jump to a plugin's table.
     """
     stage = STAGE_AHEAD.get(table.id)
     if stage is None:
@@ -199,7 +199,7 @@ class _TemplateBase:
         self._limits = _forbidden_bits(self._names, parts)
 
     def _row(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
-        """Return the flow cookie and the template variables' values as a tuple, ordered as in `self.vars`."""
+        """Return a tuple of the cookie followed by `values`, in the order of the names in `self.vars`."""
         return (cookie, *values.values()) if tuple(values) == self.vars else self._in_order(cookie, values)
 
     def _in_order(self, cookie: int, values: Mapping[str, int]) -> tuple[int, ...]:
@@ -282,9 +282,10 @@ class Template(_TemplateBase):
     def each(self, cookie: int, name: str, column: Sequence[int], **values: int) -> Iterable[Entry]:
         """Encode a series of flows that differ in only one match value, such as an IP address.
 
-        The template variable `name` takes each value of the list `column` in turn. The variable must not
-        occur in the actions, because all flows share them. Raises InternalError if a variable is missing,
-        unknown or too large.
+        `name` is the template variable that differs, and `column` lists its values. All flows share the same
+        actions, so the actions must not use this variable.
+
+        Raises InternalError if a variable is missing, unknown or too large.
         """
         if name in self._outside_match:
             raise InternalError(
@@ -362,9 +363,9 @@ def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | 
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
-    """Return, for each template variable, a mask of the bits that must be 0 in its value.
+    """Return one overflow mask for each template variable.
 
-    The masks are used to detect values that do not fit into their OpenFlow fields.
+    If `value & mask` is not 0, the value does not fit into its OpenFlow field.
     """
     allowed = dict.fromkeys(columns, -1)
     for part in parts:

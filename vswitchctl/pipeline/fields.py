@@ -328,4 +328,4 @@ METADATA = _declare_field("metadata", OXM, 2, 8)
 BY_HEADER: dict[int, Field] = {
     header & ~0x1FF: field for field in FIELDS.values() for header in (field.header, field.action_header)
 }
-"""The lookup table for decoding match fields. The key is the OXM header without mask bit and length."""
+"""A mapping from OXM header to match field. The keys have the mask flag and the length set to 0."""

@@ -152,9 +152,9 @@ def split_actions(text: str) -> list[str]:
 
 
 _PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
-"""A pattern for actions that are hidden from the readable description of a flow.
+"""A pattern for the helper actions that are part of sending a packet to the daemon.
 
-Sending a packet to the daemon takes several actions, but the description says "send to the daemon" only once.
+Flow descriptions hide these actions, and say "send to the daemon" once for the whole sequence.
 """
 
 
@@ -273,7 +273,7 @@ _ACTION_FORMATTERS = (
         lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
     ),
     (re.compile(r"ct\((.*)\)$"), _ct_words),
-    # Hide standalone nat actions, which a trace prints as duplicates of the nat action inside `ct`.
+    # A trace prints `ct(nat)` and then repeats `nat` on its own line, so hide the duplicate.
     (re.compile(r"nat(\(.*)?$"), lambda match, _: ""),
     (re.compile(r"clone\((.*)\)$"), lambda match, names: f"a copy ({action_words(match[1], names)})"),
     (re.compile(r"learn\(.*"), lambda match, _: "learn the sender's address"),

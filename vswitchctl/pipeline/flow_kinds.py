@@ -1,8 +1,10 @@
-"""Group similar flows, so that one test flow per group shows whether a datapath supports them.
+"""Group similar OpenFlow flows, to test quickly whether a datapath supports all of them.
 
-The flows of a group (a "kind") have the same table, match fields and action types. They differ only in values
-such as addresses, so they need the same datapath features. A few dozen test flows therefore cover a hundred
-thousand flows. Unknown actions are compared in full, because their arguments may affect support.
+Flows are of the same "kind" if they have the same table, match fields and action types. They need the same
+datapath features, so testing one flow of each kind is enough. A few dozen tests can cover 100,000 flows.
+
+The arguments of an unknown action may affect support, so flows of one kind must also agree on those
+arguments.
 """
 
 from __future__ import annotations
@@ -22,14 +24,15 @@ APPLY_ACTIONS, METER = b"\x00\x04", b"\x00\x06"
 OUTPUT, SET_FIELD = b"\x00\x00", b"\x00\x19"
 """The type codes of the output and set_field actions (ofp_action_type).
 
-Datapath support for these actions does not depend on the ordinary port number or the value that is set.
+When flows are grouped, the field value and any non-reserved port number are ignored. They do not affect
+whether a datapath supports the action.
 """
 
 LOAD, CONJUNCTION = b"\x00\x00\x23\x20\x00\x07", b"\x00\x00\x23\x20\x00\x22"
-"""The codes of the Nicira actions load and conjunction.
+"""The type codes of the Nicira actions `load` and `conjunction`.
 
-Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
-NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
+When flows are grouped, the loaded value and the conjunction ID are ignored. They do not affect whether a
+datapath supports the action. See NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
 """
 
 RESERVED = b"\xff"
@@ -42,10 +45,9 @@ Flows with different ct_state flags are tested separately, because a datapath ma
 """
 
 MAX_CACHED_LAYOUTS = 16
-"""The maximum number of cached byte patterns for classifying flows, per table and flow size.
+"""The maximum number of flow layouts to cache for each combination of table and flow size.
 
-In the worst case, every flow needs its own pattern. Searching an unlimited cache would then be slower than
-parsing the flow.
+The cache is searched linearly. Without a limit, the search could take longer than parsing the flow.
 """
 
 Kind = tuple[int, bytes, bytes]
@@ -88,10 +90,10 @@ def _action_signature(action: bytes) -> bytes:
 
 
 def _significant_length(action: bytes) -> int:
-    """Return how many leading bytes of an action determine whether a datapath supports the action.
+    """Return how many bytes at the start of an action to compare when grouping similar flows.
 
-    For an output action, the count includes the first byte of the port, which shows whether the port is
-    reserved.
+    The remaining bytes hold values that do not affect datapath support. The first byte of an output port is
+    compared, because it distinguishes reserved ports from ordinary ports.
     """
     if action[:2] == SET_FIELD:
         return 8
@@ -123,10 +125,10 @@ class Kinds:
 
 
 def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
-    """Return a `Struct` for recognizing flows of the same structure without parsing them.
+    """Return a `Struct` that extracts a fingerprint from an encoded flow (`key + value`).
 
-    From the encoded flow (`key + value`), the `Struct` extracts all length fields and the bytes that affect
-    datapath support.
+    The fingerprint consists of all length fields and the bytes that affect datapath support. Comparing
+    fingerprints finds similar flows without parsing them.
     """
     formats, start = ["1s2x"], 3
     while start + 4 <= len(key):

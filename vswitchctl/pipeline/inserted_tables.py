@@ -42,7 +42,7 @@ class TableLinker:
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
         self._inputs: tuple[list[Table], Owner] | None = None
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
-        """A cache of each plugin's flows before and after their table jumps were last rewritten."""
+        """The last input and output of `_link_app` for each plugin, cached to skip unchanged flows."""
 
     def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
         """Return the bridge's flows, rewritten so that packets visit the tables that plugins add."""
@@ -85,8 +85,8 @@ def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
 def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) -> FlowValue:
     """Rewrite a flow's table jumps, so that packets visit the tables that plugins add.
 
-    Plugin tables run at the start of a pipeline stage. A jump to a stage is therefore redirected to the
-    stage's first plugin table after the flow's own table, `source_id`.
+    A jump to the start of a pipeline stage is redirected to the first plugin table of that stage. To prevent
+    loops, only tables after the flow's own table (`source_id`) are considered.
     """
     for offset in _find_jumps(value):
         for table in tables:

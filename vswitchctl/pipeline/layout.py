@@ -39,8 +39,8 @@ class Term(NamedTuple):
 class Number:
     """A placeholder for a big-endian integer of `size` bytes in a flow template.
 
-    The integer is the bitwise OR of the constant `base` and the variables in `terms`. `limit` holds a mask of
-    allowed bits for each variable, so that variables cannot overwrite each other.
+    Its value is the constant `base` ORed with the variables in `terms`. `limit` lists the bits that each
+    variable may use, which keeps the variables from overlapping.
     """
 
     size: int
@@ -106,16 +106,19 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
 
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
-    """Return a `Struct` for encoding a flow template, and the constants and placeholders to pack."""
+    """Return the `Struct` that encodes a flow template, and the list of items for it to pack.
+
+    Each item is either constant bytes or a placeholder for an integer.
+    """
     items = list(_to_packable_sizes(parts))
     formats = (f"{len(item)}s" if isinstance(item, bytes) else _FORMAT[item.size] for item in items)
     return Struct(">" + "".join(formats)), items
 
 
 class Layout:
-    """A precomputed binary format that quickly encodes flows from the values of template variables.
+    """A fast encoder for a flow template, based on a precomputed `struct` format.
 
-    The method `one` encodes a single flow, and the method `many` encodes a batch. Both expect the values in
+    `one()` encodes a single flow, and `many()` encodes a batch. Pass the values of the template variables in
     the order of `names`.
     """
 
@@ -125,7 +128,8 @@ class Layout:
         self._items = [
             item if isinstance(item, bytes) else _build_column_function(item, index) for item in items
         ]
-        # Precompute where each `Struct.pack` argument is in the tuple (variables, derived values, constants).
+        # The method `one` puts all variables, derived values and constants into a single tuple.
+        # Precompute the tuple index of each argument that `Struct.pack` needs.
         numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
         derived = {(item.base, item.terms): item for item in numbers}
         self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
@@ -153,7 +157,10 @@ class Layout:
         return self._struct.pack(*self._pick(values + self._constants))
 
     def many(self, columns: Sequence[Column], rows: int) -> Iterator[bytes]:
-        """Encode a batch of `rows` flows. `columns` has one list of values for each template variable."""
+        """Encode a batch of flows.
+
+        `rows` is the number of flows. `columns` has one list of values for each template variable.
+        """
         arguments = [repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._items]
         return map(self._struct.pack, *arguments) if arguments else repeat(b"", rows)
 
@@ -170,7 +177,7 @@ def _is_plain_variable(item: Number) -> bool:
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
-    """Return a function that computes an integer field of a flow from the template variables' values."""
+    """Return a function that computes the value of the placeholder `item` for a single flow."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if len(terms) == 1 and terms[0][2] >= 0:

@@ -40,9 +40,10 @@ MAGIC = 0x76
 """The first byte of the userdata in vswitchctl's packet-ins. Flow cookies begin with the same byte."""
 
 SHARED = bytes([MAGIC, 0])
-"""The first bytes of the userdata in packet-ins that are rate-limited per tenant.
+"""The userdata prefix of packet-ins that count against a tenant's rate limit.
 
-A hash of the tenant's name follows these bytes. The reason for the packet-in is stored in a register.
+The rest of the userdata is a hash of the tenant's name. These packet-ins carry their opcode in a register
+instead of in the userdata.
 """
 
 OFPP_CONTROLLER = 0xFFFFFFFD
@@ -86,14 +87,16 @@ class Opcode(IntEnum):
     The segment may be a legitimate reply, so the daemon tries to recover the connection.
     """
     ASKED = 9
-    """A test segment has returned to the daemon after the ACL check.
+    """The packet is a TCP probe that the daemon sent through the ACL tables.
 
-    The daemon sends these segments to find out whether it may restore a TCP connection that conntrack lost.
+    If conntrack loses a connection, the daemon uses a probe to check that the ACLs allow the connection
+    before restoring it.
     """
     RENEWED = 6
-    """A connection was copied from another switch, and conntrack has seen only one direction of it.
+    """The packet belongs to a connection whose conntrack entry was copied from another switch.
 
-    The daemon must confirm the connection, because conntrack needs packets in both directions.
+    Conntrack must see packets in both directions, but has seen only one direction so far. The daemon has to
+    complete the entry.
     """
     VLAN_PROBE = 32
     """The packet is another host's reply to a probe that this host sent to test a VLAN."""
@@ -145,7 +148,7 @@ A handler must be a pure function, and must not raise an exception for any packe
 
 @runtime_checkable
 class AnsweringApp(Protocol):
-    """An app whose flows send packets to the daemon. `answers` maps each opcode to its handler."""
+    """A plugin that handles packet-ins. `answers` maps each packet-in opcode to a handler function."""
 
     @property
     def answers(self) -> Mapping[int, Answer]: ...

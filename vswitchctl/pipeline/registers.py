@@ -68,7 +68,10 @@ LEARN = Bits(REG[2], 0, 1, "learn")
 """This bit is set if the switch may learn the packet's source MAC address on the ingress port."""
 
 NO_FLOOD = Bits(REG[2], 1, 1, "no_flood")
-"""This bit forbids flooding a packet that arrived on a link outside the loop-free broadcast tree."""
+"""This bit is set if flooding the packet could cause a loop.
+
+That is the case if the packet arrived on a link that is not part of the broadcast tree.
+"""
 
 FLOOD_PART = Bits(REG[2], 8, 8, "flood_part")
 """The index of the next batch of ports to flood the packet to.
@@ -89,7 +92,7 @@ DENIED = Bits(REG[3], 16, 1, "denied")
 """This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
 
 ACL_SET = Bits(REG[4], 0, 32, "acl_set")
-"""The ID of the combination of ACLs that applies to the packet's ingress port or output port."""
+"""The ID of the set of ACLs to check the packet against. The ingress or output port selects the set."""
 
 ROUTER = Bits(REG[7], 0, 32, "router")
 """The number of the router that handles the packet."""
@@ -101,19 +104,18 @@ An IPv4 address uses only the first register.
 """
 
 NEXT_HOP_WORDS = tuple(Bits(REG[8 + number], 0, 32, f"next_hop{number}") for number in range(4))
-"""The four registers that hold the IP address to resolve to a MAC address.
+"""The four registers that hold the IP address of the next hop or virtual IP during a MAC lookup.
 
-The address is a next hop or a virtual IP, stored with the most significant word first. An IPv4 address uses
-only the first register.
+The most significant word comes first. An IPv4 address uses only the first register.
 """
 
 NEXT_HOP_MAC = Bits(REG[2], 2, 2, "next_hop_mac")
 """The state of the next hop's MAC address: 0 is unknown, 1 is stale, and 2 is recently learned."""
 
 ARP_LEARNED = Bits(REG[2], 4, 1, "arp_learned")
-"""This bit stops the `gateway` table from learning twice from the same ARP packet.
+"""This bit is set once the `gateway` table has learned the sender's address from an ARP packet.
 
-The table sets the bit when it learns the sender's address and resubmits the packet.
+The packet then passes through the table again, and the bit prevents learning the address twice.
 """
 
 SCRATCH = Bits(METADATA, 0, 48, "scratch")
@@ -123,22 +125,22 @@ REJECTED = Bits(REG[5], 0, 1, "rejected")
 """This bit is set if an ACL rule rejects the packet. The sender then gets a TCP reset or an ICMP error."""
 
 FLOODED = Bits(REG[5], 1, 1, "flooded")
-"""This bit is set in the copies of a flooded packet, whose output port may not be the real destination."""
+"""This bit marks a flooded copy of a packet. The copy may go to a port that it is not addressed to."""
 
 TOO_LARGE = Bits(REG[5], 2, 1, "too_large")
 """This bit is set if the packet exceeds the MTU of the network that it is routed to."""
 
 REMEMBERED = Bits(REG[5], 3, 2, "remembered")
-"""These bits record whether the packet's connection exists in the sender's conntrack zone.
+"""These bits show whether conntrack knows the packet's connection in the sending port's zone.
 
-The value is 1 if this packet committed the connection, 2 if an earlier packet did, and 0 if the connection is
-unknown.
+0 means that there is no conntrack entry. 1 means that this packet created the entry. 2 means that an earlier
+packet created it.
 """
 
 ASKING = Bits(REG[5], 5, 1, "asking")
-"""This bit marks a test packet from the daemon.
+"""This bit marks a TCP probe that the daemon sent.
 
-The packet tests whether the ACLs allow a TCP connection whose conntrack entry was lost.
+If conntrack loses a connection, the daemon sends a probe to check whether the ACLs allow that connection.
 """
 
 NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
@@ -158,9 +160,9 @@ ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
 """The ID of the network that the packet was in before routing, or 0 if this bridge did not route it."""
 
 PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
-"""The field that tells the daemon which ACL rule a logged packet matched.
+"""The field that holds an ACL rule's flow cookie when a packet is sent to the daemon for logging.
 
-The field holds the rule's flow cookie, and shares its bits with the temporary storage `SCRATCH`.
+This field overlaps `SCRATCH`, because both are stored in the OpenFlow metadata field.
 """
 
 REGISTERS: dict[str, Bits] = {

@@ -31,4 +31,4 @@ class Stage(Enum):
 
 
 STAGE_AHEAD = {table_id: stage for stage in reversed(Stage) for table_id in range(stage.entry_id)}
-"""Maps each OpenFlow table number to the next pipeline stage, such as table 0 to port security."""
+"""A mapping from each OpenFlow table number to the first pipeline stage after that table."""

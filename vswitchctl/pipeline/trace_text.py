@@ -18,11 +18,14 @@ _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
 _TUNNEL_ID = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
 _FORK = re.compile(r"forked pipeline will be resumed at table (\d+)")
 _SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
-"""Matches the heading of a trace section. The heading has several lines if Open vSwitch simulates NAT."""
+"""A pattern for a section heading in a trace. The heading spans several lines if NAT is simulated."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
 _LENGTH_CHECK = re.compile(r"check_pkt_larger\((\d+)\)->")
 _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
-"""Matches the message for a packet dropped on a mirror port (xlate_actions in ofproto-dpif-xlate.c)."""
+"""A pattern for the trace message that says a packet was dropped on a mirror port.
+
+See xlate_actions in ofproto-dpif-xlate.c.
+"""
 _FIELD = re.compile(r"(?:NXM_NX|NXM_OF|OXM_OF)_(\w+)")
 
 
@@ -105,8 +108,8 @@ class Traced:
 class _BridgeState:
     """The parser's state for one bridge's section of the `ofproto/trace` output.
 
-    Sections are nested when the packet crosses a patch port. `step` is the index of the last matched flow.
-    `bodies` records the flow at each indentation level, so that action lines are assigned to the right flow.
+    Crossing a patch port starts a nested section. `step` is the index of the last matched flow. `bodies` maps
+    the indentation of an action line to the flow that the action belongs to.
     """
 
     bridge: str
@@ -157,10 +160,11 @@ class _TraceParser:
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
-        """Check whether a trace line describes what would happen to an oversized packet.
+        """Check whether a trace line describes what would happen if the packet were too large.
 
-        After check_pkt_larger, Open vSwitch prints both outcomes. It first prints the oversized case,
-        indented like an action. It then repeats the flow's remaining actions, and prints the normal case.
+        After check_pkt_larger, Open vSwitch prints both branches. The "too large" branch comes first, at the
+        indentation of the flow's actions. The normal branch follows, and starts by repeating the flow's
+        remaining actions.
         """
         if length_check := _LENGTH_CHECK.match(text):
             self.measures, self.long = (indent, int(length_check[1])), False
@@ -175,7 +179,7 @@ class _TraceParser:
         return self.long
 
     def _leave(self, indent: int) -> None:
-        """Close the nested bridge sections of the trace that have ended, judging by the indentation."""
+        """Pop nested bridges off the parser's stack when the trace returns to a lower indentation."""
         while len(self.levels) > 1 and indent <= self.levels[-1].indent:
             self.levels.pop()
 
@@ -219,7 +223,7 @@ class _TraceParser:
         elif text == "pop_vlan":
             level.vid = None
         executed = self.actions[step] if step >= 0 else []
-        # Ignore the spurious `drop` that Open vSwitch prints if a ct action yields no datapath action.
+        # Skip a `drop` line that follows a ct action. It means only that ct generated no datapath action.
         if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
@@ -239,7 +243,7 @@ def parse_trace(text: str) -> Traced:
     for line in first.split("\nFinal flow:")[0].split("\n"):
         reader.line(line)
     final = _text_after("Final flow: ", first) or "unchanged"
-    # Open vSwitch prints recirculations in order, so the first ones belong to the ct actions parsed above.
+    # Pair each ct action with its "recirc" section. Open vSwitch prints both in the same order.
     branches = [
         _text_after("Flow: ", branch) or flow
         for head, branch in zip(rest[::2], rest[1::2], strict=False)
@@ -271,9 +275,10 @@ def _text_after(word: str, text: str) -> str | None:
 
 
 _ND_OPTIONS = frozenset({"nd_sll", "nd_tll"})
-"""The link-layer address options of neighbour discovery.
+"""The fields that hold the MAC address in an IPv6 neighbour discovery message.
 
-A solicitation has nd_sll, and an advertisement has nd_tll. A trace prints the unused option as zeroes.
+A solicitation uses nd_sll, and an advertisement uses nd_tll. A trace prints both fields, and fills the unused
+field with zeroes.
 """
 
 _BRIDGE_LOCAL_FIELDS = frozenset(

@@ -14,13 +14,13 @@ ZoneUse = tuple[int, int]
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
 _LOAD_ZONE_PREFIX = b"".join(part for part in load(ZONE, 0).parts if isinstance(part, bytes))[:-8]
-"""The byte pattern for finding the action that loads a conntrack zone number into a register.
+"""The first bytes of an encoded `load` action that sets the conntrack zone register.
 
-The zone number is in the 8 bytes after the pattern. See NXAST_REG_LOAD in ovs-actions(7).
+The next 8 bytes are the zone number. See NXAST_REG_LOAD in ovs-actions(7).
 """
 
 _INSTRUCTIONS_OFFSET = 14
-"""The byte offset of the instructions in an encoded flow value. See `model.flow`."""
+"""The byte offset at which the OpenFlow instructions start in a `FlowValue`. See `model.flow`."""
 
 
 def select_zone_flows(flows: FlowTable) -> FlowTable:
@@ -49,7 +49,7 @@ def zone_uses(flows: FlowTable) -> set[ZoneUse]:
 
 
 def block_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
-    """Return a copy of the flows that drops packets instead of sending them to the conntrack `zones`."""
+    """Return a copy of `flows` in which every flow that selects one of the conntrack `zones` is a drop."""
     return {
         key: value[:_INSTRUCTIONS_OFFSET] if (use := zone_use(key, value)) and use[0] in zones else value
         for key, value in flows.items()

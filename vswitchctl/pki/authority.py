@@ -248,7 +248,7 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
     error messages.
     """
     remedy = "issue the certificate on the host where the CA was created, or create a CA: vswitchctl pki init"
-    # A CA certificate without its key means that another host has the CA, so do not suggest creating one.
+    # If the CA certificate exists, a missing CA key is on another host, so refer the user to that host.
     if directory.ca.exists():
         host, flags = names[0], address_options(names[0], names)
         remedy = (

@@ -30,9 +30,9 @@ class Directory:
 
     @property
     def members(self) -> Directory:
-        """Return the directory of the certificates that OVSDB cluster members present to each other.
+        """Return the directory of the certificates that authenticate the members of the OVSDB cluster.
 
-        The cluster has its own CA, because ovsdb-server gives full write access to every client with a
-        certificate from that CA.
+        ovsdb-server gives full write access to every client with a certificate from a CA that it trusts. The
+        cluster therefore uses a separate CA.
         """
         return Directory(self.path / "database")

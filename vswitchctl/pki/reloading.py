@@ -31,9 +31,9 @@ class FileBackedCache(Generic[T]):
         self._known: tuple[list[Stamp], T] | None = None
 
     def __call__(self) -> T:
-        """Return the value, reloading it if the files have changed.
+        """Return the cached value, after reloading it if its source files have changed.
 
-        Raises UserError if the files have never been valid.
+        Raises UserError if loading fails and no earlier value is cached.
         """
         stamps, cached = [_stamp(file) for file in self._files], self._known
         if cached is not None and cached[0] == stamps:

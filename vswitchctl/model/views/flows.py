@@ -98,6 +98,6 @@ class FlowView(OnHost):
         return self.bridge, self.table_id, -self.priority, self._match
 
     def at(self, match: Octets) -> FlowView:
-        """Store the flow's match in wire format, so that flows can be sorted by it. Return `self`."""
+        """Store the flow's encoded match for use as a sort key, and return `self`."""
         self._match = match
         return self

@@ -16,14 +16,14 @@ from vswitchctl.model.views.common import OnHost, View
 
 
 class Health(StrEnum):
-    """Whether a part works. The values are ordered from the worst to the best.
+    """The health of a network component, such as an uplink. Values are listed from worst to best.
 
-    down: The part does not work.
-    degraded: The part carries traffic, but has lost redundancy or capacity.
-    unknown: The daemon tried to observe the part, and the observation failed.
-    unchecked: The daemon has no means to observe the part. This is not a fault.
-    ok: The daemon observed that the part works.
-    inactive: The part is not in use, such as the interface of a VM that is shut off. This is not a fault.
+    `down` means that the component does not work. `degraded` means that it carries traffic with less
+    redundancy or capacity. `unknown` means that the daemon tried to read its state and failed.
+
+    The other values are not faults. `unchecked` means that the daemon has no way to check the component. `ok`
+    means that the component works. `inactive` means that it is not in use, like the interface of a VM that is
+    shut off.
     """
 
     DOWN = "down"
@@ -55,9 +55,9 @@ PartKind = Literal[
 
 
 class Blockage(View):
-    """The packets that are lost because of a fault.
+    """A filter that describes which packets are lost because of a fault.
 
-    A packet is lost if it matches every field that is set.
+    A packet is lost if it matches all non-empty fields of the filter.
     """
 
     bridge: str = Field("", description="The bridge that contains the faulty port.")
@@ -89,7 +89,7 @@ class Blockage(View):
 
 
 class HealthView(OnHost):
-    """The health of one part of the network, as observed on one host."""
+    """The health of a network component, such as an uplink, as seen from one host."""
 
     owner = "{entity}"
 

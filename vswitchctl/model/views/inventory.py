@@ -41,7 +41,7 @@ class TopologyView(View):
 
 
 class PartView(OnHost):
-    """The part of a topology that is on one host, with the status of that part."""
+    """The sync status of a topology on one host."""
 
     topology: str
     generation: int = Field(

@@ -8,7 +8,7 @@ from vswitchctl.model.views.common import Status, View
 
 
 class MapInterface(View):
-    """An interface of a node, with the network and the router of the interface."""
+    """A node's interface on the network map, with its network and that network's router."""
 
     end: str = Field(description="The name of the interface, such as 'web1:eth0'.")
     network: str

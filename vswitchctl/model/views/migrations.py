@@ -51,8 +51,8 @@ class Outcome(StrEnum):
 class StepView(View):
     """A completed step of a live migration.
 
-    The destination host measures the times with its own clock. If the source host reports a step, the source
-    host measures the time relative to the switch-over, which both hosts observe.
+    Times are based on the destination host's clock. Both hosts see the moment when the VM switches hosts, so
+    the source host reports its own steps relative to that moment.
     """
 
     phase: Phase
@@ -93,9 +93,9 @@ class Departure(NamedTuple):
 
 
 class MigrationView(View):
-    """The network side of a live migration, as reported by the destination host.
+    """The destination host's record of how a live migration moved a VM's network connections.
 
-    Migrations that other tools started are also recorded.
+    A migration is recorded even if another tool, such as virsh, started it.
     """
 
     owner = "{entity}"
@@ -173,7 +173,7 @@ class MigrationView(View):
         return durations
 
     def told(self, source: Departure) -> MigrationView:
-        """Return a copy of the migration record that includes the report of the source host."""
+        """Return a copy of this migration record, updated with the details that the source host sent."""
         if source.handover == self.id:
             aborted = f"a user aborted the migration before the switch-over from host {self.from_host}"
             return self.model_copy(update={"reason": aborted} if self.outcome is Outcome.FAILED else {})

@@ -12,7 +12,11 @@ from vswitchctl.model.views.entities import DeclaredView
 
 
 class NodeView(DeclaredView):
-    """A node of a topology, or a VM that joined one of its networks by name."""
+    """A node of a topology, such as a bridge or a VM.
+
+    A VM that was attached to a network through libvirt is a node too, even if the topology file does not list
+    it.
+    """
 
     own_names = ("networks",)
 
@@ -74,7 +78,7 @@ class InterfaceView(DeclaredView):
 
 
 class PortGroupView(DeclaredView):
-    """A port group: the policy for VMs that join a network by naming that network in libvirt.
+    """A port group, which holds the settings for VMs that are attached to a network through libvirt.
 
     The name of a port group is 'network/group'.
     """
@@ -153,7 +157,7 @@ class NatView(RouterEntry):
 
 
 class SubnetView(View):
-    """The use of one subnet's addresses. `size` is the sum of `used`, `reserved` and `free`."""
+    """The IP address usage of a subnet. `size` is the sum of `used`, `reserved` and `free`."""
 
     owner = "{entity}"
 

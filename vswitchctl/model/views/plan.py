@@ -86,9 +86,9 @@ class AddressChange(View):
 
 
 class TrafficChange(View):
-    """Traffic that the change allows or blocks between some pairs of endpoints.
+    """Traffic that a topology change newly allows or blocks.
 
-    `source` and `to` show the first pair.
+    Many pairs of endpoints may be affected. `source` and `to` name the first pair as an example.
     """
 
     gained: bool
@@ -116,7 +116,7 @@ class TrafficChange(View):
 
 
 class NameUse(View):
-    """A place where a topology uses the name of a VM."""
+    """A reference to a VM in a topology file, for example in the member list of a group."""
 
     entity: str = Field(
         description=(
@@ -128,7 +128,10 @@ class NameUse(View):
 
 
 class UnmatchedName(View):
-    """A name of the form `NETWORK/DOMAIN` that matches no VM yet. It takes effect when such a VM joins."""
+    """A topology's reference to a VM (`NETWORK/DOMAIN`) that is not on the network yet.
+
+    The reference takes effect when a VM with that name is attached to the network.
+    """
 
     name: str = Field(description="The VM reference that does not match any existing VM, such as 'web/web1'.")
     used_by: tuple[NameUse, ...]
@@ -138,7 +141,7 @@ class UnmatchedName(View):
 
 
 class DeclaredPlan(View):
-    """The difference between the stored topology and the new one, and its consequences."""
+    """The differences between two versions of a topology, and their effect on addresses and traffic."""
 
     changes: tuple[DeclaredChange, ...] = ()
     addresses: tuple[AddressChange, ...] = Field(
@@ -202,9 +205,9 @@ class FlowCount(View):
 
 
 class ImpactLine(View):
-    """Pairs of endpoints that gain or lose connectivity for the same reason.
+    """A group of endpoint pairs that gain or lose connectivity for the same reason.
 
-    `source` and `to` show the first pair.
+    `source` and `to` name the first pair as an example.
     """
 
     gained: bool
@@ -283,9 +286,10 @@ class OutsideView(View):
 
 
 class ImpactView(View):
-    """The impact of an apply on connectivity and on the number of flows.
+    """The effect that a topology change would have on connectivity and on the number of flows.
 
-    The fields `gained`, `lost` and `ending` count each pair of endpoints once for each traffic class.
+    `gained`, `lost` and `ending` count endpoint pairs once per traffic class. For example, a pair that loses
+    two classes of traffic adds 2 to `lost`.
     """
 
     gained: int
@@ -322,9 +326,10 @@ class ImpactView(View):
         return self.model_copy(update={"bridges": bridges})
 
     def beside(self, *others: ImpactView) -> Self:
-        """Return a copy of this impact report with other hosts' flow counts and affected ports added.
+        """Merge this host's impact report with the reports of other hosts, and return the result.
 
-        Connectivity changes need no merging, because each host reports them for the whole topology.
+        Only flow counts and affected ports are merged. Each report already lists the connectivity changes of
+        the whole topology.
         """
         views: tuple[ImpactView, ...] = (self, *others)
         return self.model_copy(
@@ -336,10 +341,10 @@ class ImpactView(View):
 
 
 class PlanView(View):
-    """The changes that an apply would make if it ran now.
+    """A preview of the changes that applying a topology would make.
 
-    `declared` describes the changes in the terms of the topology file, such as a new ACL rule. `changes` and
-    `flows` list the devices and flows that the hosts would add, change or remove.
+    `declared` lists the edits to the topology, such as a new ACL rule. `changes` lists the resulting changes
+    to devices, and `flows` lists the changes to OpenFlow flows.
     """
 
     topology: str
@@ -398,8 +403,8 @@ class PlanView(View):
     def empty(self) -> bool:
         """Check whether applying the plan would leave the network unchanged.
 
-        Edits to description texts do not count as changes. A new topology counts only if it needs changes to
-        devices or flows, because otherwise it just describes what already exists.
+        Edits to descriptions are ignored. The plan for a new topology is empty if all its devices and flows
+        already exist.
         """
         declared = self.declared.changes if self.declared is not None and self.generation else ()
         return not self.changes and not self.flows and all(change.cosmetic for change in declared)

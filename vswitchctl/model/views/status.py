@@ -36,7 +36,7 @@ class ProblemView(View):
 
 
 class PartCount(View):
-    """The number of monitored parts of one kind, such as uplinks, counted by health."""
+    """Counts of the working and faulty network components of one kind, such as uplinks."""
 
     kind: str
     total: int

@@ -1,7 +1,7 @@
-"""The API's requests and replies that contain a complete topology definition.
+"""The API requests and replies that contain a complete topology definition.
 
-They have their own module because they need the `Topology` class, which would double the import time of the
-remaining API models.
+These models need the `Topology` class, which is slow to import. Keeping them in a separate module halves the
+import time of the other API models.
 """
 
 from __future__ import annotations

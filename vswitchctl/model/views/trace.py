@@ -121,9 +121,9 @@ Verdict = Literal["delivered", "blocked", "rejected", "dropped", "answered", "el
 
 
 class FaultView(OnHost):
-    """A fault that causes the loss of packets that the flows would forward.
+    """A fault, such as a failed uplink, that causes packet loss even though the flows are correct.
 
-    GET /health lists the same fault.
+    The fault also appears in the reply to GET /health.
     """
 
     owner = "{entity}"
@@ -186,10 +186,10 @@ class Stage(View):
 
 
 class Way(View):
-    """The path of a packet in one direction.
+    """The path of a traced packet in one direction.
 
-    `decided` is the index, starting at 0, of the hop that decided the verdict. `decided` is null if no hop
-    decided the verdict.
+    `decided` is the zero-based index of the hop that determined the result, such as the ACL that blocked the
+    packet. It is null if no hop determined the result.
     """
 
     packet: str = Field(
@@ -250,7 +250,7 @@ Other arguments, such as `-generate` or packet data, are forbidden because they 
 
 
 class SwitchCommand(View):
-    """A read-only command that a trace sends to the Open vSwitch of a host."""
+    """A read-only Open vSwitch command that is run on a host to trace a packet."""
 
     command: Literal["ofproto/trace", "ofproto/trace-packet-out", "dpctl/dump-conntrack"]
     arguments: tuple[str, ...]
@@ -308,10 +308,10 @@ class LiveQuery(View):
 
 
 class DroppedPacket(View):
-    """A sample of similar packets that the switch is currently dropping.
+    """A dropped packet that represents a group of similar dropped packets.
 
-    The headers are from the first of these packets. The other packets may differ in fields that no flow
-    matched.
+    The headers come from the first packet of the group. The other packets may differ in header fields that
+    the switch did not examine.
     """
 
     time: datetime

@@ -1,4 +1,4 @@
-"""API views of `vswitchctl verify`: the expected reachability, the checks and the deviations found."""
+"""The API's data models for `vswitchctl verify`, which compares actual and expected connectivity."""
 
 from __future__ import annotations
 
@@ -41,10 +41,9 @@ class EndpointsView(View):
 
 
 class CellView(View):
-    """A cell of the reachability matrix.
+    """A cell of the reachability matrix, which shows what one endpoint group can send to another.
 
-    The cell describes the traffic from every endpoint of one group to every endpoint of another group, or of
-    the same group.
+    The result applies to all endpoints of both groups. The source and destination group may be the same.
     """
 
     source: int = Field(description="The index of the source group in the list `groups`, starting at 0.")
@@ -105,7 +104,7 @@ class DifferenceView(View):
 
 
 class BlockedView(View):
-    """A fault, and the pairs of endpoints that should be able to communicate but are blocked by the fault."""
+    """A fault, and the endpoint pairs that cannot communicate because of it."""
 
     fault: FaultView
     pairs: tuple[tuple[str, str], ...] = Field(
@@ -176,7 +175,10 @@ class IsolationView(View):
 
 
 class ProtectionView(OnHost):
-    """A protection that works outside the OpenFlow tables, or a place that has no such protection."""
+    """The result of checking that a device or service gives endpoints no unwanted access to the host.
+
+    The check covers safeguards outside OpenFlow, such as the host's packet filters.
+    """
 
     topology: str
     entity: str
@@ -209,7 +211,7 @@ class ProtectionView(OnHost):
 
 
 class ProtectionsView(View):
-    """The result of checking the protections of a topology on all of its hosts."""
+    """The result of checking that a topology's endpoints have no unwanted access to any host."""
 
     checked: int = Field(0, description="The number of devices and services that were checked.")
     failed: tuple[ProtectionView, ...] = Field(
@@ -222,7 +224,7 @@ class ProtectionsView(View):
 
 
 class AssumptionView(View):
-    """A condition that the verification relies on, and cannot prove."""
+    """An assumption that `vswitchctl verify` makes but cannot check."""
 
     kind: str = Field(
         description=(
@@ -235,10 +237,10 @@ class AssumptionView(View):
 
 
 class ProofView(View):
-    """The coverage of a verification.
+    """Statistics on how many of the possible test cases `vswitchctl verify` traced.
 
-    `of` is the number of combinations of an endpoint pair and a traffic class in the reachability matrix.
-    `asked` is the number of these combinations that were traced.
+    A test case is one class of traffic between two endpoints. The field `of` counts all cases, and the field
+    `asked` counts the traced cases.
     """
 
     asked: int
@@ -261,9 +263,9 @@ class ProofView(View):
 
 
 class ProbeView(View):
-    """The result of sending real packets from inside the namespaces.
+    """The result of testing connectivity with real packets, sent from a topology's network namespaces.
 
-    `asked` is the number of probes that were sent, and `answered` is the number of probes that got a reply.
+    `asked` counts the probes that were sent. `answered` counts the probes that got a reply.
     """
 
     asked: int

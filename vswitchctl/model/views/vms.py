@@ -12,7 +12,7 @@ from vswitchctl.model.views.migrations import MigrationView
 
 
 class NicView(View):
-    """A NIC of a VM, with its current connection and the network that a topology declares for the NIC."""
+    """A VM's NIC, with the network that it is attached to and the network that it should be on."""
 
     owner = "{entity}"
 
