@@ -50,8 +50,8 @@ Tenants can read this message, so it does not reveal which tenant uses the addre
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-Interfaces in the topology file get low zone numbers and low meter IDs. NICs that are configured only in
-libvirt get zones from the upper half of the range, and the highest meter IDs. See `intent/allocation.py`.
+Interfaces in the topology file get low zone numbers. NICs that are configured only in libvirt get numbers
+from the upper half of the range. Meter IDs are divided in a similar way. See `intent/allocation.py`.
 """
 
 
@@ -78,14 +78,13 @@ class MemberNodes:
     """
 
     def __init__(self) -> None:
-        # Caching a bound method would create a reference cycle and keep outdated topologies in memory.
+        # Cache a plain function. A bound method would form a reference cycle and leak old topologies.
         self._add = Latest(partial(_add_members, Latest(_build_member_layout)))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
-        """Return the topology with a node for each VM whose libvirt XML names one of its networks.
+        """Return the topology with a node added for each VM that joined a network through libvirt.
 
-        `members` lists the NICs of these VMs on all hosts. A repeated call with the same arguments returns
-        the same object.
+        `members` lists the NICs of these VMs on all hosts. The last result is cached.
         """
         return self._add(stored, members) if members else stored
 
@@ -111,7 +110,7 @@ def _add_members(join: Latest[_MemberLayout], stored: Stored, members: tuple[Mem
 
 
 def with_members(stored: Stored, members: tuple[Member, ...]) -> Stored:
-    """Return the topology with a node for each VM whose libvirt XML names one of its networks."""
+    """Return the topology with a node added for each VM that joined a network through libvirt."""
     return MemberNodes()(stored, members)
 
 
@@ -125,10 +124,10 @@ def find_port_group(network: Network, name: str) -> tuple[str, PortGroup | None]
 
 
 def choose_member_bridge(topology: Topology, network: str, host: str) -> str | None:
-    """Choose the bridge on a host to which the NICs of a libvirt network are attached.
+    """Choose which of a host's bridges to use for the VMs in a libvirt network.
 
-    A bridge that is already linked to a node of the network is preferred. Otherwise, the host's first bridge
-    in the file is chosen. Return None if the host has no bridge.
+    Prefer a bridge that is already linked to a node of the network. Otherwise, use the host's first bridge in
+    the topology file.
 
     If the topology declares no hosts, pass the constant HOME as `host`.
     """
@@ -251,9 +250,10 @@ class _MemberCollector:
             self._addresses[interface.network, text.partition("/")[0]] = end
 
     def add(self, member: Member) -> None:
-        """Add a NIC to the network that its libvirt XML names, or record why the NIC is refused.
+        """Add a VM's NIC to the network that it requests, or record why the NIC is refused.
 
-        The NIC is ignored if the topology file declares it, or if its network is no longer a libvirt network.
+        Skip the NIC if the topology file already declares it. Also skip the NIC if the topology no longer
+        offers the network to libvirt.
         """
         network = self._declared.networks.get(member.network)
         if network is None or not network.libvirt:
@@ -336,7 +336,7 @@ class _MemberCollector:
         return self._vm_node_names[vm_key]
 
     def _find_trunk_networks(self, member: Member, group: PortGroup | None) -> list[str]:
-        """Return the additional networks that the NIC joins as VLANs if its port group is a trunk."""
+        """Return the networks that a trunk NIC carries as tagged VLANs, or [] for any other NIC."""
         if group is None or not group.trunk:
             return []
         tenant = self._declared.networks[member.network].tenant

@@ -11,7 +11,7 @@ from typing import Any, Final
 from vswitchctl.model.topology import Topology
 
 POLICY_SECTIONS: Final = ("groups", "acls")
-"""The sections of a topology that can change without an effect on its devices and addresses."""
+"""The sections of a topology that define firewall policy. They affect no devices or addresses."""
 
 LAYOUT_FIELDS: Final = tuple(name for name in Topology.model_fields if name not in POLICY_SECTIONS)
 """The names of all fields of a topology except its groups and ACLs."""

@@ -55,7 +55,7 @@ def json_schema_text() -> str:
 
 
 def _apply_declaration(properties: dict[str, Any], declared: DeclaredKey) -> None:
-    """Update the JSON Schema that pydantic generated for a key with custom constraints and examples."""
+    """Add a key's custom constraints and examples to the JSON Schema that pydantic generated."""
     generated, schema = properties[declared.name], declared.options.schema
     examples = {"examples": list(declared.options.examples)} if declared.options.examples else {}
     if declared.accepts_single_item:

@@ -68,7 +68,8 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument) -> 
             f"the link {' - '.join(unrelated_link.ends)} does not connect to node '{name}'",
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
-    # Building a small topology adds the interfaces and links that 'trunk: all' and VLAN interfaces imply.
+    # VLAN interfaces and 'trunk: all' require additional interfaces and links.
+    # Put the node into a temporary Topology, which generates them automatically.
     switches = {end: topology.nodes[end] for link in links for end in link.ends if end in topology.nodes}
     expanded = Topology.model_validate(
         {
@@ -85,7 +86,10 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument) -> 
 
 
 def _links(topology: Topology, name: str, node: Namespace | Vm) -> Iterator[Link]:
-    """Yield the existing link of each interface, or a new link if exactly one bridge is available."""
+    """Yield a link for each interface of a node.
+
+    Existing links are reused. A missing link is created only if there is exactly one bridge to choose from.
+    """
     present = {end: link for link in links_at(topology, name) for end in link.ends if link.kind != "vlan"}
     bridges = [
         bridge_name
@@ -122,12 +126,12 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
 
 
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
-    """Validate a subset of a topology, and yield (comparison key, error) for each error.
+    """Validate a part of a topology, and yield (error ID, error) for each error.
 
-    The key is used to recognize the same error before and after a change. The key identifies a link by name,
-    because a change can renumber the links.
+    The caller compares the IDs before and after a change to find the new errors. The IDs contain link names
+    instead of list indexes, because a change can shift the indexes.
     """
-    # List the nodes that were omitted for speed, so that validation does not report them as unknown.
+    # Tell the validator which nodes are missing from `part`, so that it does not call them unknown.
     left_out = frozenset(f"nodes/{node}" for node in whole.nodes if node not in part.nodes and node != name)
     for issue in issues(part, left_out):
         path = issue.path
@@ -181,8 +185,8 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
         for topology in (before, after)
         for _, key in _list_node_addresses(topology, [name] if name in topology.nodes else [], derived=True)
     }
-    # Generated MAC addresses are derived from unique names, so they do not collide with each other.
-    # Computing all generated MACs is slow, so do it only if the node declares a MAC with their prefix.
+    # A generated MAC address can collide only with a declared MAC address that has the same prefix.
+    # Computing all generated MAC addresses is slow, so skip it unless the node uses their prefix.
     nodes = [topology.nodes.get(name) for topology in (before, after)]
     derived = any(
         (interface.mac or text).startswith(DERIVED)
@@ -203,9 +207,9 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:
-    """Return the nodes that are related to the node `name` by a setting that names an interface.
+    """Return the nodes that refer to the node `name`, and the nodes that `name` refers to.
 
-    References count in both directions.
+    A node refers to another node if one of its settings names an interface of that node.
     """
     related: set[str] = set()
     for path, end in endpoint_references(topology):

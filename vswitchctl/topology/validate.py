@@ -237,13 +237,13 @@ def validate(
 
 
 class _CachingValidator:
-    """A validator that caches its last result, to avoid checking an unchanged topology again.
+    """A validator that caches its last result.
 
-    The `plan` command validates a topology twice, and `apply` usually follows with the same topology. If only
-    groups and ACLs have changed, only their checks run again.
+    The cache helps because `plan` validates a topology twice, and `apply` usually validates it again. If only
+    groups and ACLs have changed, only they are checked again.
 
-    Some values were valid in an earlier release but are now invalid. This validator only warns about them.
-    `new_value_errors` rejects them if they are newly added.
+    Values that were valid only in earlier releases cause a warning here. The separate function
+    `new_value_errors` prevents users from adding such values.
     """
 
     def __init__(self) -> None:
@@ -274,7 +274,8 @@ class _CachingValidator:
             yield from issues(topology)
             return
         subject = Subject(complete)
-        # Hash again with the assigned IP addresses, because groups and ACLs influence the assignment.
+        # Groups and ACLs can change which IP addresses are assigned automatically.
+        # The cache key must therefore include the assigned addresses.
         if complete is not topology:
             layout = _hash_content(self._halves.layout(complete))
         cached = self._cached_layout_issues
@@ -332,10 +333,10 @@ def validate_edit(
 def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Return the errors from the validation rules that are stricter than in earlier releases.
+    """Return errors for newly added values that earlier releases accepted but that are now invalid.
 
-    An error is omitted if a stored version of the topology already has the same error. Existing topologies
-    thus remain usable after an upgrade.
+    Values that are already in a stored version of the topology cause no error. This keeps existing topologies
+    usable after an upgrade.
     """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
     for stored in stored_versions() if errors else ():

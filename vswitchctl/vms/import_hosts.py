@@ -62,9 +62,10 @@ class _PhysicalLan:
 
 @dataclass
 class _SiteBuilder:
-    """Builds one topology from the topologies that were imported from several hosts.
+    """Merges the topologies that were imported from several hosts.
 
-    A VLAN that spans several hosts becomes one network. `on_lan[host, old_name]` is the name of that network.
+    Networks that use the same VLAN on the same physical LAN become one network. `on_lan` maps (host, original
+    network name) to the name of the merged network.
     """
 
     plug: bool
@@ -92,9 +93,9 @@ class _SiteBuilder:
                 self.on_lan[host, network] = lan.networks[tag]
 
     def _find_lan(self, host: str, interface: str, tags: Collection[int]) -> _PhysicalLan | None:
-        """Return a physical LAN that was found on another host and has a VLAN in `tags`, or None.
+        """Find a LAN of another host that carries at least one of the VLANs in `tags`.
 
-        If several LANs match, prefer the LAN on which a host uses the same interface name, such as 'eth1'.
+        If several LANs match, prefer a LAN that is connected through the same interface name, such as 'eth1'.
         """
         candidates = [
             lan
@@ -115,8 +116,8 @@ class _SiteBuilder:
     def lan_nodes(self) -> dict[str, Any]:
         """Return a topology node for each physical LAN that the import has found.
 
-        If `plug` is set, link each host's bridge to its LANs. A host gets its own uplink node if its
-        interface name is unusual, for example 'eth2' while most hosts use 'eth1'.
+        If `plug` is set, also link each host's bridge to its LANs. The LAN node names the interface that most
+        hosts use, such as 'eth1'. A host that uses another interface gets a separate uplink node.
         """
         nodes: dict[str, Any] = {}
         for lan in self.lans:

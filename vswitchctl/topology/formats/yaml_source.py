@@ -45,7 +45,7 @@ _UNAMBIGUOUS_BOOLEANS: Final = {
 """Both YAML 1.1 and YAML 1.2 (section 10.3.2) read these words as booleans."""
 _RATE_KEYS: Final = frozenset(("max_rate", "min_rate", "burst"))
 _RESERVED_WORDS: Final = frozenset(("yes", "no", "on", "off", "true", "false", "null"))
-"""Some YAML parsers read these words as a boolean or as null, in lowercase or in uppercase."""
+"""Words that some YAML parsers read as a boolean or as null, such as 'no' or 'NO'."""
 _BASE60 = re.compile(r"[-+]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?")
 _MAC = re.compile(r"[0-9]{2}(:[0-9]{2}){5}")
 _OCTAL = re.compile(r"[-+]?0o?[0-9_]+")
@@ -141,10 +141,10 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        # The nesting depth of anchors needs its own counter, because nested anchors may have the same name.
+        # Count the open anchors separately, because the set above would merge duplicate names.
         self.anchor_depth = 0
         self.count = 0
-        # Only text inside YAML anchors is counted, because aliases cannot repeat any other text.
+        # Count the bytes of text inside YAML anchors, to limit how much text the aliases can repeat.
         self.anchored_bytes = 0
         self.repeated_bytes = 0
         self.documents = 0
@@ -182,8 +182,8 @@ class _Composer:
     def _check_repeated_values(self, _: yaml.Event) -> None:
         """Reject the YAML document if its aliases expand to too many values.
 
-        This check runs last, so that a document above the overall size limit (MAX_NODES) gets the error for
-        that limit instead.
+        A document can exceed both the alias limit and the overall size limit (MAX_NODES). This check runs
+        last, so that the user sees the size error in that case.
         """
         if self.first_excess is not None:
             message = (

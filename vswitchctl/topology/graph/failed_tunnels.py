@@ -14,10 +14,9 @@ Trunk = tuple[str, str, int]
 """A link between two switches, as (switch, switch, cost). The two names are sorted."""
 
 FailedLinks = frozenset[tuple[str, str]]
-"""A set of failed tunnels and uplinks.
+"""A set of failed tunnels and uplinks, each stored as a sorted pair of names.
 
-A tunnel is identified by the names of its two bridges. An uplink is identified by its own name and the name
-of its bridge. Each pair of names is sorted.
+For a tunnel, the pair names the two bridges. For an uplink, the pair names the uplink and its bridge.
 """
 
 NONE_FAILED: Final[FailedLinks] = frozenset()
@@ -28,10 +27,12 @@ caches that compare their arguments by identity.
 """
 
 FAILED_LINK_PENALTY = 1 << 24
-"""The penalty that is added to the cost of a failed link.
+"""The extra cost of a failed link, which makes shortest paths avoid the link.
 
-The penalty exceeds the cost of a path of working links, which cost at most 65535 each. A failed link stays in
-the graph and is used if there is no backup path, because the link may still be starting up.
+A working link costs at most 65535, so even a long detour is cheaper than a failed link.
+
+Failed links are not removed from the graph, because a link that seems to be down may still be starting up.
+Traffic therefore uses a failed link if there is no other path.
 """
 
 MAX_RELAYS = 2

@@ -1,11 +1,11 @@
-"""Compute the path MTU of each network, which tunnels can reduce below the declared MTU.
+"""Compute the path MTU of each network. Tunnel headers can make it lower than the declared MTU.
 
-A packet is routed on the first bridge that it enters, and then crosses tunnels as a frame of the destination
-network. If a router spans several hosts, all of its networks therefore get an MTU that fits the tunnels. No
-ICMP "fragmentation needed" messages are then required.
+If a router spans several hosts, routed packets for any of its networks may cross a tunnel. The MTU of all
+these networks is therefore lowered to fit the tunnels. This avoids the need for ICMP "fragmentation needed"
+messages.
 
-The exception is a network on a single host whose MTU exceeds the underlay's MTU. Such a network is meant for
-local traffic, and keeps its declared MTU.
+There is one exception. A network keeps its declared MTU if it exists on only one host and its MTU exceeds the
+underlay's MTU. Such a network is meant for local traffic.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ options (8) and the inner Ethernet header (14). See RFC 7348 section 5 and RFC 8
 """
 
 MAX_CHECKED_PACKET_LENGTH = 0xFFFF - 14
-"""The largest packet length that an Open vSwitch flow can test for.
+"""The largest packet size that an Open vSwitch flow can use in a length check.
 
-The frame length in such a test has 16 bits, and includes the Ethernet header of 14 bytes.
+Open vSwitch stores the length in 16 bits, and counts the 14-byte Ethernet header as well.
 """
 
 
@@ -51,14 +51,13 @@ def network_mtus(topology: Topology) -> Mapping[str, int]:
 
 
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
-    """Return a function that finds where routing leads from a larger MTU to a smaller MTU.
+    """Return a function that gives the size limits for the packets that a host routes.
 
-    The function accepts the name of a host or remote switch. It maps each affected destination network to the
-    largest packet size that can be routed into that network. The outside network of a NAT router also counts
-    as a destination.
+    A limit is needed if a router forwards packets into a network with a smaller MTU. For example, if host hv1
+    routes from network A (MTU 9000) to network B (MTU 1500), the function returns {'B': 1500} for 'hv1'. The
+    outside network of a NAT router can have a limit too.
 
-    For example, if a host routes from network A (MTU 9000) to network B (MTU 1500), the result is {'B':
-    1500}.
+    The function also accepts the name of a remote switch.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
@@ -106,9 +105,9 @@ def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, st
 
 
 def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
-    """Return the network with the largest MTU among all VLANs on the NIC of a VM interface.
+    """Return the network with the largest MTU among the networks that share one NIC of a VM.
 
-    The NIC's untagged network is included. The NIC's MTU must fit only the returned network, because the VM
+    A NIC can carry an untagged network and several VLANs. Only the largest MTU limits the NIC, because the VM
     can set a smaller MTU on each VLAN interface.
     """
     nic = nic_of(interface)
@@ -192,9 +191,9 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
 
 
 def _find_underlay_host(topology: Topology, place: str) -> Host:
-    """Return the host whose underlay settings apply to `place`, which names a host or a remote switch.
+    """Return the settings of the host named `place`.
 
-    A remote switch uses the settings of the host that manages the switch.
+    If `place` is a remote switch, return the settings of the host that manages the switch.
     """
     switch = remote_switches(topology).get(place) if is_switch(place) else None
     return topology.hosts.get(switch.manager if switch is not None else place, Host())

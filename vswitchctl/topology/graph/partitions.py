@@ -16,10 +16,10 @@ from vswitchctl.topology.graph.paths import LinkIndex
 
 
 class Partitions:
-    """Finds the partitions of each network. A partition is a set of switches that reach each other.
+    """Groups the switches of each network into partitions (connected components).
 
-    The attribute `backbone` gives each Open vSwitch bridge and overlay a partition number. These numbers
-    ignore any connections through Linux bridges and physical LANs.
+    `backbone` maps each Open vSwitch bridge and overlay to its partition number. `backbone` is the same for
+    all networks, because it leaves out Linux bridges and physical LANs.
     """
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
@@ -40,7 +40,7 @@ class Partitions:
         self.backbone = _number_partitions(components(edges, backbone))
 
     def part_of(self, network: str) -> Callable[[str], int | None]:
-        """Return a function that identifies the group of connected switches to which a switch belongs.
+        """Return a function that maps a switch to the number of its connected component.
 
         Two switches get the same number if they can reach each other in the network. A switch that cannot
         carry the network gets None.
@@ -91,9 +91,10 @@ class Partitions:
         return tuple(sorted(map(frozenset, partitions.values()), key=sorted))
 
     def may_cross_linux_bridges(self, network: str) -> bool:
-        """Return whether the network's frames could cross Linux bridges between two Open vSwitch bridges.
+        """Return whether Linux bridges could carry transit traffic between Open vSwitch bridges.
 
-        Such a path requires a connected group of Linux bridges with several links to Open vSwitch bridges.
+        This is possible if a Linux bridge has at least two links to Open vSwitch bridges. Linux bridges that
+        are linked to each other count as one bridge.
         """
         linux = self._linux.get(network, ())
         edges = (

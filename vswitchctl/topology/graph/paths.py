@@ -56,9 +56,9 @@ Hop = tuple[str, str]
 def _graph_type() -> type[nx.Graph]:
     """Return a networkx graph class without reference cycles, to prevent a memory leak.
 
-    A normal networkx graph contains reference cycles, so only Python's garbage collector can free it. The
-    daemon pauses the collector while it compiles a topology, and then exempts all existing objects from
-    collection. Normal graphs would therefore leak whenever a node is added.
+    A normal networkx graph has reference cycles, so only the garbage collector can free it. However, the
+    daemon excludes the objects that it creates while compiling a topology from garbage collection. Normal
+    graphs would therefore never be freed.
 
     The class is created on first use, so that importing this module does not import networkx.
     """
@@ -268,9 +268,8 @@ def forwarding(
 ) -> Forwarding:
     """Compute the unicast paths and the broadcast tree of one network.
 
-    The result is deterministic. `links` is an optional index of the links, which saves time if several calls
-    share it. `further` lists switches that must carry the network although they have no endpoint in the
-    network.
+    The result is deterministic. To save time, build the index `links` once and pass it to every call.
+    `further` lists extra switches that must receive the network's traffic even without a local endpoint.
     """
     links = links or wires(topology)
     attached = links.attached.get(network, {})
@@ -315,8 +314,8 @@ def forwarding(
 def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
     """Return whether the topology's only switch is a single Open vSwitch bridge.
 
-    Such a topology needs no graph, so the daemon can start without importing networkx. For this reason, the
-    module must not use networkx at import time.
+    With one bridge, there are no paths to compute, and the daemon can start without loading networkx. To keep
+    this benefit, do not import networkx at the top of this module.
     """
     return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
 
@@ -332,7 +331,7 @@ def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, 
 
 
 def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
-    """Map each tunnel overlay to its bridges, considering only the links in `carried`."""
+    """Map each overlay (a mesh of tunnels) to the bridges that the given links connect to it."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
         for name, member in ((a, b), (b, a)):
@@ -344,9 +343,10 @@ def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[st
 def _resolve_next_hops(
     hops: Mapping[Hop, str], meshes: Mapping[str, object], uplinks: Mapping[Hop, str]
 ) -> dict[Hop, str]:
-    """Replace the overlays and LANs in a next-hop table with next hops that correspond to real ports.
+    """Rewrite a next-hop table so that every next hop is a bridge or an uplink.
 
-    An overlay is replaced with the next bridge on the path. A LAN is replaced with the uplink to that LAN.
+    The graph also has vertices for overlays and LANs, but a switch has no port for these vertices. An overlay
+    is therefore replaced with the next bridge on the path. A LAN is replaced with the uplink to that LAN.
     """
     return {
         (switch, destination): hops[hop, destination] if hop in meshes else uplinks.get((switch, hop), hop)
@@ -360,9 +360,9 @@ def _find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
 
 
 def _find_linux_bridge_neighbors(forest: nx.Graph) -> set[str]:
-    """Return the neighbors of all Linux bridges in the spanning forest.
+    """Return the switches that are directly linked to a Linux bridge in the spanning forest.
 
-    A neighboring Open vSwitch bridge acts as the gateway for the devices behind a Linux bridge.
+    Devices on a Linux bridge use a neighboring Open vSwitch bridge as their gateway.
     """
     return {neighbor for name in _find_linux_bridges(forest, forest) for neighbor in forest.neighbors(name)}
 
@@ -381,7 +381,7 @@ def _spanning_forest(graph: nx.Graph) -> nx.Graph:
 
 
 def _prune(forest: nx.Graph, attached: set[str]) -> nx.Graph:
-    """Return a copy of the spanning forest without the branches that lead to no receiver of broadcasts."""
+    """Return a copy of the spanning forest without the branches that do not need broadcasts."""
     tree = _graph_type()(forest)
     leaves = [name for name in tree if tree.degree(name) <= 1]
     while leaves:
@@ -415,8 +415,9 @@ def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
 def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:
     """Return the graph of the links that unicast frames may use.
 
-    The graph contains all links of the broadcast tree. The graph also contains each link between two Open
-    vSwitch bridges, unless the spanning forest connects these bridges through a physical LAN.
+    Unicast frames may use every link of the broadcast tree. They may also take a shortcut over any other link
+    between two Open vSwitch bridges. However, a shortcut must not bypass a physical LAN that lies on the
+    spanning tree's path.
     """
     linux, part = _find_linux_bridges(graph, graph), split_forest_at_lans(forest)
     paths = _graph_type()()

@@ -1,11 +1,11 @@
 """Represent the physical LANs behind uplinks as vertices in each network's graph.
 
-Several virtual switches can have uplinks to the same LAN. The LAN's physical switches learn the port of each
-MAC address. All frames from one source must therefore enter the LAN through the same uplink.
+Several virtual switches can have uplinks to the same LAN. All frames from one MAC address must enter the LAN
+through the same uplink. Otherwise, the physical switches would see the address flap between ports.
 
-For this reason, the spanning tree restricts unicast paths as well as broadcasts. Removing the LANs splits the
-tree into subtrees, each with at most one uplink to each LAN. A unicast frame may use any link between the
-switches of one subtree, but must leave the subtree through an uplink of the spanning tree.
+Unicast frames must therefore follow the spanning tree whenever they enter a LAN. To ensure this, the tree is
+cut into subtrees at the LANs. Within a subtree, unicast frames may use any link. To leave the subtree, they
+must use an uplink that is part of the spanning tree.
 """
 
 from __future__ import annotations

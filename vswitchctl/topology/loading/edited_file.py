@@ -33,7 +33,10 @@ A section that contains this syntax cannot be parsed separately from the rest of
 
 
 _UNICODE_LINE_BREAKS: Final = "\x85\u2028\u2029"
-"""YAML 1.1 (section 4.2) treats these characters as line breaks, but this module counts only newlines."""
+"""Unicode line breaks that YAML 1.1 (section 4.2) accepts in addition to the usual newline.
+
+This module counts only newlines, so these characters would make its line numbers wrong.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,10 +169,9 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 def _replace_entries(
     known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return a copy of the ACLs or groups in `known`, updated after an edit of the file.
+    """Return a copy of `known` with the entries in `before` replaced by the entries in `now`.
 
-    `before` and `now` are the old and new definitions in the edited lines. The objects of unchanged
-    definitions are reused.
+    The entries are ACLs or groups. If an entry has not changed, the existing object is reused.
     """
     entries: dict[str, Any] = {}
     first = next(iter(before), None)

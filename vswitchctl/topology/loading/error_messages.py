@@ -15,9 +15,9 @@ from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.similar_names import nearest, suggest_name
 
 ErrorExplanation = tuple[str, str, Path]
-"""A validation error in readable form, as (message, suggested fix, nested keys).
+"""A readable validation error, as (message, suggested fix, path suffix).
 
-The nested keys, such as ('kind',), locate the error more precisely than pydantic does.
+The suffix, such as ('kind',), is appended to pydantic's error location to point to the exact key.
 """
 
 KINDS: Final[tuple[tuple[type, str], ...]] = (
@@ -227,10 +227,10 @@ def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
 
 
 _INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""The private address that error messages use as an example of an address range.
+"""The example address in the error message for an invalid address range.
 
-A private address is a misleading example for the outside address of NAT. Errors in a router's `nat` key
-therefore show NAT_REMEDY instead.
+This address is private, so it would be a misleading example for the outside address of NAT. Errors in a
+router's `nat` key show NAT_REMEDY instead.
 """
 
 NAT_REMEDY: Final = (

@@ -13,13 +13,14 @@ from vswitchctl.topology.loading.marked_data import Path
 class Declarations(NamedTuple):
     """The pydantic fields and classes that define one key of a topology file.
 
-    There can be several matches, because all node kinds are considered if a node's `kind` is unknown.
+    Each kind of node has its own class. If a node's `kind` is unknown, a key can therefore have several
+    definitions.
     """
 
     keys: tuple[DeclaredKey, ...] = ()
     """The pydantic fields that define the key, such as the field `mtu` for `networks.web.mtu`."""
     models: tuple[Model, ...] = ()
-    """The pydantic classes that the key's value may have."""
+    """The pydantic models that can describe the value of this key."""
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:

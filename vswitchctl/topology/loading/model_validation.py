@@ -149,10 +149,10 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
 
 
 def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
-    """Suggest fixes for keys that are wrongly set to true or false, if quotes would not help.
+    """Suggest a fix for each key that is set to true or false but expects another type.
 
-    The function temporarily replaces the booleans with the strings 'true' and 'false', and validates the data
-    again. The resulting errors show what each key expects.
+    To learn what each key expects, validate the data again with the booleans replaced by strings. A key that
+    accepts the string gets no suggestion, because its value only needs quotes.
     """
     containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
@@ -177,8 +177,8 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
 def _hint_without_boolean(message: str, remedy: str) -> str:
     """Return a hint for a key that is wrongly set to true or false.
 
-    The hint is normally `remedy`. If `remedy` is empty or repeats the wrong value, as in 'write [true]', the
-    hint is derived from `message`.
+    Use the suggested fix `remedy` if possible. If `remedy` is empty or would suggest a boolean again, as in
+    'write [true]', use the error message instead.
     """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
         return remedy
@@ -264,7 +264,7 @@ def _tenant_remedy(tenants: Any) -> str:
 def _validate_rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
-    """Validate a node as if its misspelled key 'kind' were correct, and return any further errors."""
+    """Return the other errors of a node in which the key 'kind' is misspelled."""
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []

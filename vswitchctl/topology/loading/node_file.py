@@ -1,4 +1,7 @@
-"""Reads one endpoint node and its links from a topology file or from a file with only that node."""
+"""Reads one VM or namespace and its links from a file.
+
+The file may contain a whole topology or only that node.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +25,12 @@ def load_node(
 ) -> tuple[NodeDocument, str]:
     """Load the node `name` from a file, and return the node with its 'file:line' location.
 
-    The file may contain a whole topology, the node's keys at the top level, or the node under the key `node`.
-    In each case, the links are under the top-level key `links`.
+    The file may contain a whole topology or a single node. A single node is written at the top level or under
+    the key `node`. Links are always under the top-level key `links`.
 
-    `stored_tenants` returns the tenants of the target topology, and is called only if the file does not
-    determine the node's tenant.
+    If the file does not determine the node's tenant, call `stored_tenants` to get the existing tenants.
 
-    Raise InvalidTopology with all structural errors of the node. The daemon runs the semantic checks later.
+    Raise InvalidTopology if the node is malformed. The daemon runs the semantic checks later.
     """
     source = read_source(path)
     data, links = _extract_node_and_links(source.data, name)
@@ -66,7 +68,7 @@ def load_node(
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
-    """Return the tenants to which the node in a file may belong.
+    """Return the possible tenants for a node that is being loaded from a file.
 
     If the file is a complete topology, use its tenants. Otherwise, use the tenants of the topology in the
     database.

@@ -1,4 +1,7 @@
-"""Reads one ACL or group from a topology file or from a file with only that definition."""
+"""Reads one ACL or group from a file.
+
+The file may contain a whole topology or only that ACL or group.
+"""
 
 from __future__ import annotations
 

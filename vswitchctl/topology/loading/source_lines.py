@@ -46,7 +46,7 @@ class SourceLocator:
             position = place_of(self._expansion.data, long_form, self._file)
             if path != long_form and path[2:3] == ("hosts",):
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
-                    # Report the issue at the LAN node, from which this generated uplink copies its settings.
+                    # This uplink was generated from a LAN node, so report the issue at that node.
                     path = (*path[:2], *issue.path[2:])
                     position = place_of(self._expansion.data, path, self._file)
                 if (path, issue.severity, issue.remedy) in reported:
@@ -64,8 +64,8 @@ class SourceLocator:
     def _remedy(self, issue: Issue) -> str:
         """Return the suggested fix for a validation issue.
 
-        The advice to add an `address` to a host does not work if the file says 'hosts: [hv1, hv2]'. In that
-        case, advise the user to rewrite the list as a mapping.
+        One fix needs adjusting. If the hosts are written as a list ('hosts: [hv1, hv2]'), the user cannot add
+        an `address` to a host. In that case, suggest rewriting the list as a mapping.
         """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
         if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
@@ -96,6 +96,6 @@ def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapp
 
 
 def _vlan_interface(link: Link) -> Path:
-    """Return the key path of the VLAN interface to which an automatically added link belongs."""
+    """Given the generated link of a VLAN interface, return the interface's key path in the file."""
     node, interface = split_end(link.ends[0])
     return ("nodes", node, "interfaces", interface)

@@ -31,7 +31,7 @@ ADDRESS_BITS = {4: 32, 6: 128}
 """The length of an address in bits, for each IP version."""
 
 PROTOCOLS_WITH_DISTINCT_REPLIES = (ICMP, ICMPV6, TCP)
-"""The protocols for which conntrack never treats a reply packet as the start of a new connection."""
+"""The protocols in which conntrack can tell a reply from the first packet of a connection."""
 
 Acls = tuple[str, ...]
 """The names of an interface's ACLs, in the order in which the interface lists them."""
@@ -83,10 +83,10 @@ def parse_ip_address(address: str) -> tuple[int, int]:
 
 
 class _Rule(NamedTuple):
-    """An ACL rule in a form that is fast to match against packets.
+    """An ACL rule, preprocessed for fast matching.
 
-    `peer` is a one-bit mask that identifies the rule's set of remote addresses, or 0 for any address.
-    `versions` contains the IP versions that the rule can match.
+    Each subnet or group that the rules refer to is assigned one bit. `peer` is the bit for this rule's remote
+    addresses, or 0 if the rule matches any address. `versions` lists the IP versions that the rule can match.
     """
 
     acl: str
@@ -127,9 +127,9 @@ class Rulings:
         )
 
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
-        """Return the verdict of the ACLs on the first packet of a connection.
+        """Return whether the ACLs allow the first packet of a connection, and which rule decides.
 
-        `peer` is a bit mask of the address sets that contain the remote address. Compute it with `bits`.
+        `peer` describes the remote IP address, as a bit mask from the method `bits`.
         """
         return self._cached(acls, traffic, inward, False, peer, False)
 
@@ -182,8 +182,8 @@ class Rulings:
     def _subnets(self, peer: Peer) -> Iterator[str]:
         """Yield the remote subnets and IP addresses that an ACL rule matches.
 
-        Interfaces without an IP address are skipped. ACLs match them by MAC address, and this module
-        evaluates no IP traffic for them.
+        A rule can also name an interface that has no IP address, and then matches its MAC address. Such
+        interfaces are skipped, because this module evaluates no IP traffic for them.
         """
         topology = self._topology
         if peer.cidr is not None:
@@ -204,10 +204,10 @@ class Rulings:
 def _evaluate_rules(
     rules: tuple[_Rule, ...], traffic: Traffic, peer: int, *, back: bool, tracked: bool
 ) -> Ruling:
-    """Return the verdict of the rules on one packet. `back` is true if the packet is a reply.
+    """Return whether the ACL rules allow one packet. `back` is true if the packet is a reply.
 
-    If the first matching rule is stateless, that rule decides without conntrack. Otherwise, a reply is always
-    allowed if its connection is tracked.
+    Replies on a tracked connection are normally allowed. However, if the first matching rule is stateless,
+    that rule decides even for a reply.
     """
     if not traffic.version:
         return Ruling(not rules)

@@ -109,10 +109,10 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
 
 
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
-    """Return the host on which a VM or namespace runs after its last valid migration.
+    """Return the host on which a VM or namespace runs now, based on the recorded migrations.
 
-    A migration counts only if the VM or namespace has run on the host that reported the migration. `home` is
-    the original host in the topology file, and `base` is the original bridge.
+    `home` and `base` are the host and the bridge that the topology file declares. Records from a host that
+    never ran the VM or namespace are ignored.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
@@ -177,12 +177,12 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
-    """Extend this host's local topology (`here`) with all VMs that could migrate to this host.
+    """Add all VMs that could migrate to this host to the host's local topology, `here`.
+
+    This lets the daemon create the port of an incoming VM early, as soon as its TAP device appears. The port
+    carries no traffic until the VM runs on this host.
 
     Return the extended topology and the names of the added interfaces.
-
-    The daemon can then create a migrating VM's port as soon as its TAP device appears, before the VM runs on
-    this host. The port carries no traffic until the VM switches hosts.
     """
     if host not in topology.hosts:
         return here, frozenset()

@@ -13,9 +13,10 @@ from vswitchctl.topology.members import choose_member_bridge
 def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
     """Return the libvirt networks that a host should have, keyed by topology and network.
 
-    A host gets the networks of a topology only if the host has a bridge in that topology.
-    `intent/allocation.py` prevents duplicate libvirt names. If a duplicate occurs anyway, the first network
-    keeps the name.
+    Topologies without a bridge on the host are skipped.
+
+    If two networks have the same libvirt name, only the first is returned. `intent/allocation.py` normally
+    prevents such duplicates.
     """
     networks, used_names = dict[Owner, ManagedLibvirtNetwork](), set[str]()
     for entry in sorted(stored, key=lambda entry: entry.topology.name):

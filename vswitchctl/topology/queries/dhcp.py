@@ -138,11 +138,11 @@ def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ..
 
 
 def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress | None]:
-    """Map each IPv4 subnet of a network to the default gateway for its DHCP clients, or to None.
+    """Return the default gateway that DHCP announces in each IPv4 subnet of a network.
 
-    If vswitchctl routes the subnet, clients receive the address of the virtual router. Otherwise, clients
-    receive the setting `dhcp.gateway`. The outside address of a NAT router is never offered, because the
-    router serves only its inside networks.
+    If vswitchctl routes the subnet, the gateway is the virtual router. Otherwise, the gateway is the setting
+    `dhcp.gateway`, or None. A NAT router is never announced in its outside network, because it serves only
+    its inside networks.
     """
     options = topology.networks[name].dhcp or Dhcp()
     external_gateways = [ip_address(options.gateway)] if options.gateway else []

@@ -128,7 +128,7 @@ def floating_target(topology: Topology, router: Router, address: str) -> Target 
 
 
 def find_floating_ips_without_forwards(topology: Topology, router: Router) -> dict[str, str]:
-    """Map each floating IP to its interface, omitting interfaces that are also targets of a port forward."""
+    """Map each floating IP to its interface. Skip interfaces that also receive forwarded ports."""
     forwarded = {
         nat_target.end
         for forward in router.forwards
@@ -144,9 +144,9 @@ def find_floating_ips_without_forwards(topology: Topology, router: Router) -> di
 
 
 def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
-    """Return whether a next hop in the router's outside network is an endpoint, such as a firewall VM.
+    """Return whether the router uses a VM or namespace in its outside network as a next hop.
 
-    In that case, NAT takes place on the bridge of that endpoint.
+    A firewall VM is a typical example. NAT is then performed on the bridge of that VM.
     """
     next_hops = {route.via for route in router.routes}
     return any(

@@ -51,9 +51,9 @@ _cached_router_names = Latest(_router_names)
 
 
 def outer_router(network: str) -> str:
-    """Return the name of the pseudo-router that handles the packets in a NAT outside network.
+    """Return a name for the internal router that is generated for the outside network of NAT.
 
-    The name contains a space, so it cannot collide with the name of a declared router.
+    The name contains a space, so it cannot collide with the name of a router in the topology file.
     """
     return f"outside {network}"
 
@@ -205,9 +205,10 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
 
 
 def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
-    """Yield (interface, gateway) for each gateway that is not on-link for a namespace.
+    """Yield (interface, gateway) for each gateway that lies outside the interface's own prefixes.
 
-    This happens if the interface has only /32 or /128 addresses in the gateway's subnet.
+    For example, a namespace with only the address 10.0.0.5/32 has no connected route to its gateway 10.0.0.1.
+    The same applies to /128 addresses in IPv6.
     """
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)

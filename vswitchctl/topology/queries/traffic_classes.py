@@ -102,7 +102,7 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
 
 
 def source_ports(topology: Topology) -> range:
-    """Return the source ports that test packets can use without changing the verdict of any ACL."""
+    """Return a range of source ports for test packets. The ACLs treat all these ports alike."""
     edges = {
         edge
         for rule in _rules_in_use([topology])

@@ -1,7 +1,7 @@
-"""Find the virtual IPs, which are the addresses that interfaces list under `allowed` in a routed network.
+"""Find the virtual IPs (VRRP, keepalived) in the routed networks of a topology.
 
-A virtual IP moves between endpoints on failover (VRRP, keepalived), so the topology file does not say which
-interface has the address. Routers find the current holder with ARP and neighbor discovery.
+A virtual IP moves between interfaces on failover. Each interface that may use the address lists it under the
+key `allowed`. Routers use ARP and neighbor discovery to learn which interface currently has the address.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ def find_virtual_ip_ranges(topology: Topology) -> Mapping[str, tuple[AnyNetwork,
 
 
 def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork]) -> list[AnyNetwork]:
-    """Return the intersection of the prefix `addresses` with each subnet that the prefix overlaps.
+    """Return the parts of the prefix `addresses` that lie inside the given subnets.
 
-    The intersection of two overlapping prefixes is always the longer prefix.
+    For example, the prefix 10.0.0.0/16 and the subnet 10.0.1.0/24 give 10.0.1.0/24.
     """
     return [
         max(addresses, subnet, key=lambda prefix: prefix.prefixlen)
@@ -64,8 +64,8 @@ def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork
 def possible_holders(topology: Topology, network: str, address: str) -> tuple[str, ...]:
     """Return the interfaces between which a virtual IP can move on failover.
 
-    These interfaces list the address under the key `ip` or `allowed`. At least one interface must list the
-    address only under `allowed`. Otherwise, the address is not a virtual IP, and the result is empty.
+    An interface can have the address as its own (key `ip`), or may be allowed to take it over (key
+    `allowed`). Both kinds are returned. The result is empty if no interface can take the address over.
     """
     wanted = ip_address(address)
     declaring, allowed = set[str](), set[str]()

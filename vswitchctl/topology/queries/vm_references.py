@@ -1,10 +1,10 @@
 """Find the NICs of the libvirt VMs that ACLs, groups and NAT rules refer to.
 
-A topology file can refer to VMs by port group, or by a name of the form `NETWORK/DOMAIN`. For example,
-'web/web1' means the VM 'web1' in the network 'web'. References are stored as written, and may match no NIC.
+A topology file can refer to VMs by port group or as `NETWORK/DOMAIN`. For example, 'web/web1' means the VM
+'web1' in the network 'web'. The VM does not have to exist.
 
-The lookup needs only the topology's nodes, because `topology/members.py` records the VM name and the port
-group of each NIC there.
+This module does not query libvirt. `topology/members.py` has already copied each NIC's VM name and port group
+into the topology.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}
 
 
 class JoinedInterface(Interface):
-    """The interface of a NIC that joined a network through libvirt.
+    """A VM interface that is configured in libvirt instead of the topology file.
 
-    Topology files and API responses never contain this class. `held_name` is the name of the NIC's libvirt
-    domain, or is empty if another domain had that name first.
+    This class is internal, and never appears in files or API responses. `held_name` is the VM's name in
+    libvirt. If several VMs have the same name, `held_name` is empty for all but the first VM.
     """
 
     portgroup: str
@@ -93,9 +93,9 @@ def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[s
 
 
 def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
-    """Return each `NETWORK/DOMAIN` reference in a topology, with the libvirt VMs that match it.
+    """Return each VM reference in a topology, such as 'web/web1', with the matching libvirt VMs.
 
-    A reference is omitted if its only match is a VM from the `nodes` section of the topology file.
+    Skip references that match only a VM declared in the topology file.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):

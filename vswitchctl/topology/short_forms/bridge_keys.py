@@ -117,7 +117,7 @@ def _link_interfaces(expansion: Expansion, node: str, interfaces: Any, keys: Nod
     bridges = set[str | None]()
     for device, members in devices.items():
         if device in names and device not in members:
-            continue  # This device is itself a VLAN interface, and VLANs cannot be nested.
+            continue  # Skip a VLAN interface whose parent is also a VLAN interface.
         end = f"{node}:{device}"
         interface_keys = {name: keys.of_interfaces[name] for name in members if name in keys.of_interfaces}
         effective_key = (

@@ -44,8 +44,8 @@ def copy_of(mapping: MarkedDict) -> MarkedDict:
 class Expansion:
     """A topology document whose shorthand syntax is being expanded.
 
-    `data` is the expanded document. `broken` names what could not be generated because of an error, such as
-    'hosts/*' for all hosts. Later checks use `broken` to suppress follow-up errors.
+    `data` is the expanded document. `broken` lists the entries that failed to expand; for example, 'hosts/*'
+    means all hosts. Later checks report no further errors about these entries.
     """
 
     def __init__(self, written: MarkedDict) -> None:

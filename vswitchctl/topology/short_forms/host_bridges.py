@@ -26,7 +26,7 @@ MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
 """The maximum number of links that the `hosts` shorthand may generate in one topology."""
 MAX_UPLINK_VLANS: Final = 250_000
-"""The maximum number of VLANs, summed over all uplinks that the `hosts` shorthand generates."""
+"""The limit on the total number of VLANs on the uplinks that are generated from `hosts` lists."""
 
 _HASH_LENGTH: Final = 6
 
@@ -97,7 +97,7 @@ class HostBridges:
         self.incomplete = True
         other_host = self._host_of.get(name)
         if other_host == HOME:
-            return  # The existing bridge has no `host` key, and a later check reports that error.
+            return  # A later check reports the real mistake: the other bridge lacks a `host` key.
         owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
         message = (
             f"cannot add the bridge '{name}' for {_describe_host(host)}, because the name is already used by "
@@ -154,7 +154,7 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
     vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
-            # Only LANs and overlays may have a `hosts` key, so validation will reject the key here.
+            # A `hosts` key on any other kind of node is an error, which validation reports later.
             bridges.incomplete |= "hosts" in node
             continue
         if "hosts" not in node and "bridge_prefix" not in node:
@@ -186,9 +186,9 @@ def _describe_host(host: str) -> str:
 
 
 def _count_vlans(node: MarkedDict) -> int:
-    """Return how much one uplink to this LAN counts towards the limit MAX_UPLINK_VLANS.
+    """Count the VLANs on one uplink to this LAN, to enforce the limit MAX_UPLINK_VLANS.
 
-    The result is the number of VLANs. A bond of N interfaces adds N - 1.
+    If the uplink is a bond, each interface after the first counts as one more VLAN.
     """
     trunk, interface = node.get("trunk"), node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
@@ -245,7 +245,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
     origin = Origin(("nodes", name, "hosts"), node.places["hosts"])
     hosts: dict[str, Origin] | None = None
     if not is_name(name) or (bridges.incomplete and not bridges.hosts):
-        pass  # The error in the node's name or in the list of hosts is reported elsewhere.
+        pass  # Another check reports the invalid node name or the invalid list of hosts.
     elif value == ALL:
         hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
     elif isinstance(value, MarkedList | str):
@@ -265,7 +265,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
 def _connected_hosts(
     expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], bridges: HostBridges
 ) -> set[tuple[str, str | None]]:
-    """Return the pairs (LAN or overlay, host) that are already connected and need no generated link."""
+    """Find the hosts that the file already links to a LAN or overlay, as (node name, host) pairs."""
     lan_of = {
         name: node["lan"]
         for name, node in expansion.entries("nodes")

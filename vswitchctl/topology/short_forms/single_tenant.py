@@ -8,14 +8,14 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
 
 _PLACEHOLDER: Final = "unnamed"
-"""A placeholder for a malformed tenant name, so that validation can continue. The file is still rejected."""
+"""A name that replaces an invalid tenant name, so that validation can find the other errors."""
 
 
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
-    """Fill in the missing `tenant` of each network, endpoint and router if there is only one tenant.
+    """If the file has only one tenant, make it the default for networks, endpoints and routers.
 
-    If the file declares no tenants, create a tenant with the topology's name. `partial` is true if the file
-    is only a fragment of a topology. A fragment lacks the topology's name, so no tenant is created.
+    If the file has no tenants, create a tenant that is named after the topology. No tenant is created for a
+    fragment of a topology (`partial`), because a fragment has no name.
     """
     owned = [
         (section, name, entry)
