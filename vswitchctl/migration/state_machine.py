@@ -73,7 +73,7 @@ class Guest:
 
 
 class DesiredReports(NamedTuple):
-    """The reports about departing and arriving VMs that a host should publish in the database."""
+    """The database records in which a host announces the VMs that migrate from it or to it."""
 
     moves: frozenset[Move]
     arrivals: frozenset[Arrival]
@@ -102,13 +102,13 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
-        # The report of an earlier migration stays in the database while the VM is paused.
-        # Deleting a migration report would wake every host during the VM's downtime.
+        # Keep the report of the previous migration while the VM is paused for a new migration.
+        # Deleting a report would make every host process a database update during the VM's downtime.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
-    # A VM counts as migrated only while its original host reports that the VM has left.
-    # The original host can take a VM back from a dead host by withdrawing its migration report.
+    # If the VM runs here after a failed migration, withdraw the report that the VM has left.
+    # The VM's original host also withdraws its report to recover the VM from a dead host.
     takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
     return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
@@ -125,13 +125,15 @@ def _made_last_handover(host: str, guest: Guest) -> bool:
 
 
 def _destination_candidates(host: str, guest: Guest) -> list[str]:
-    """Return the hosts to which the VM may be migrating, based on their arrival reports.
+    """Return the possible destination hosts of a migrating VM.
 
-    A host without a port for the VM may only be running a clone. That host is ignored until the VM has left
-    the source host.
+    The candidates are the hosts that have reported the VM's arrival.
 
-    An arrival report may be left over from a dead host. For this reason, a candidate must already run the VM
-    in two cases: if the VM is shut off here, and if there are several candidates.
+    A candidate without a port for the VM might be running a clone. It is ignored while the VM is still on the
+    source host.
+
+    A report can also come from a host that has since died. Therefore, if the VM is shut off here or there are
+    several candidates, only hosts that already run the VM are returned.
     """
     is_absent = guest.state is GuestState.ABSENT
     arrivals = [
@@ -143,9 +145,10 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
 
 
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
-    """Return whether this host's report of a VM's migration no longer has any effect.
+    """Check whether this host's migration report for a VM is obsolete.
 
-    Migration reports count only while the VM's original host, `home`, reports that the VM has left.
+    When the VM's original host (`home`) withdraws its own report, the reports of all other hosts become
+    obsolete.
     """
     return own_move.host != home and not any(move.host == home for move in moves)
 

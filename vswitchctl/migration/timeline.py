@@ -49,16 +49,16 @@ def is_migrating_to(guest: Guest, host: str) -> bool:
 
 
 def find_last_handover(guest: Guest) -> Move | None:
-    """Return the report of the migration that brought a VM to its current host, or None."""
+    """Return the VM's latest migration to its current host, or None."""
     valid = [move for move in guest.moves if move.base == guest.base and move.to == guest.at]
     return max(valid, key=lambda move: move.number, default=None)
 
 
 def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
-    """Return the migration record, updated with the steps that the VM has reached.
+    """Return the migration record, updated with the VM's progress.
 
-    The possible steps are: the VM's port exists, the source host has handed the VM over, and the VM is
-    running. The steps that copy conntrack entries are recorded separately.
+    This function records three steps: the VM's port is created, the VM is assigned to the destination host,
+    and the VM runs. The transfer of conntrack entries is recorded elsewhere.
     """
     if guest.ported:
         record = with_step(record, Step.PORT_MADE, ms)
@@ -73,9 +73,9 @@ def _is_running_with_ports(guest: Guest) -> bool:
 
 
 def with_outcome(record: MigrationView, guest: Guest | None) -> MigrationView:
-    """Return the migration record with its outcome, or the unchanged record if the migration continues.
+    """Return the migration record, with its outcome filled in if the migration has ended.
 
-    `guest` is None if the VM or namespace is no longer in its topology.
+    `guest` is None if the VM or namespace was removed from the topology.
     """
     if guest is None:
         return _with_failure(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")

@@ -1,7 +1,7 @@
-"""Determine the migration state of each VM in the topologies that span several hosts.
+"""Determine the migration state of each VM in multi-host topologies.
 
-This code must be fast, because it runs at each step of a migration's switch-over. It caches the data from
-each topology file until the file changes, and skips VMs that involve only other hosts.
+This code runs repeatedly while a VM switches hosts, so it must be fast. It therefore caches topology data,
+and skips the VMs that are unrelated to this host.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ _Key = tuple[str, str]
 
 
 class _DeclaredVm(NamedTuple):
-    """A VM as the topology file declares it.
+    """The settings of a VM in the topology file.
 
-    `home` is the VM's host, and `base` is its bridge. `nics` contains (domain, MAC address) for each NIC.
+    `home` is the configured host, and `base` is the configured bridge. `nics` contains a (libvirt domain, MAC
+    address) pair for each NIC.
     """
 
     node: str

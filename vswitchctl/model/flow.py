@@ -72,10 +72,10 @@ def cookie(value: FlowValue) -> int:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """The flows of a bridge, stored as many small dictionaries so that changes are found quickly.
+    """A bridge's flow table, split into many small dictionaries to make comparisons fast.
 
-    When the flows are regenerated, each unchanged dictionary is reused and does not need to be compared.
-    Callers can read the class as a single mapping of all flows, which is merged on first use.
+    Two versions of the table share their unchanged dictionaries, so a comparison can skip them. The class
+    also works as one ordinary mapping of all flows, which is built on first use.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -123,19 +123,19 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     __hash__ = None  # type: ignore[assignment]
 
     def owned(self, owners: AbstractSet[bytes]) -> int:
-        """Count the flows that belong to the given topology objects, such as interfaces or ACLs.
+        """Count the flows whose cookie starts with one of the prefixes in `owners`.
 
-        `owners` contains the cookie prefixes of these objects, from `pipeline.cookies.beginning`. Flows are
-        stored in batches that each belong to one object, so only the first cookie of each batch is checked.
+        A prefix identifies a topology object, such as an ACL (see `pipeline.cookies.beginning`). Flows are
+        stored in batches with a common prefix, so it is enough to check one flow per batch.
         """
         parts = (part for parts in self.apps.values() for part in parts.values() if part)
         return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """Compare this flow table with an earlier version, and return (old flows, new flows).
+        """Return (old flows, new flows) for the parts of this table that changed since `before`.
 
-        Flows are stored in batches, and the result covers only the batches that changed. A batch that is the
-        same Python object in both versions is skipped without reading its flows.
+        The table consists of many small dictionaries. A dictionary that both versions share is skipped
+        without reading its flows.
         """
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}

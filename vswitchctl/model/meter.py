@@ -40,15 +40,17 @@ SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
 
 PACKET_IN_SLOT = 7
-"""Meter IDs come in blocks of eight. This offset in a block is reserved for packet-in limits.
+"""The offset of the packet-in meter within a block of eight meter IDs.
 
-Each tenant has one packet-in meter. Its block number is the lowest VLAN tag of the tenant's networks.
+Each tenant has one meter that rate-limits its packet-in messages. The tenant's lowest VLAN tag selects the
+block.
 """
 
 NUMBERS = range(len(OURS) // SLOTS)
-"""The valid block numbers. Each rate-limited interface or uplink gets a block of eight meter IDs.
+"""Meter IDs are allocated in blocks of eight, and this is the range of valid block numbers.
 
-Different topologies can use the same block numbers, because they never share a bridge.
+Each rate-limited interface or uplink gets one block. Two topologies may use the same block, because they
+never share a bridge.
 """
 
 
@@ -74,15 +76,15 @@ def is_ours(identifier: int) -> bool:
 
 
 def limits_packet_ins(identifier: int) -> bool:
-    """Return whether the meter with this id limits the packet-ins of a tenant."""
+    """Check whether the meter with this ID rate-limits a tenant's OpenFlow packet-in messages."""
     return is_ours(identifier) and (identifier - OURS.start) % SLOTS == PACKET_IN_SLOT
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
-    """Return the meters without any per-tenant packet-in meter whose ID is too high for the datapath.
+    """Filter out the packet-in meters whose IDs exceed the datapath's limit, `highest_id`.
 
-    The flows of an affected tenant still work. The bridge's shared controller meter then limits the tenant's
-    packet-in messages.
+    A tenant that loses its packet-in meter keeps working. Its packet-in messages are still rate-limited by
+    the bridge's shared controller meter.
     """
     if highest_id >= OURS.stop:
         return meters

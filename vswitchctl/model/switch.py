@@ -162,7 +162,10 @@ class AclRule:
 
     @property
     def logs_opening(self) -> bool:
-        """Check whether the ACL rule logs only the packets that open an allowed connection."""
+        """Check whether this is a stateful allow rule with logging enabled.
+
+        These rules log only the packets that open a connection.
+        """
         return self.log and self.allow and self.of_connections
 
     @property
@@ -201,7 +204,7 @@ class AclSet:
 
     @property
     def coverage(self) -> Coverage:
-        """Return the traffic directions that these ACLs filter, and the directions with reject rules."""
+        """Return, for each traffic direction, whether the ACLs have any rules and any reject rules."""
         rejecting = [rule.inbound for rule in self.rules if rule.reject]
         return Coverage(
             self.covers(inbound=True), self.covers(inbound=False), True in rejecting, False in rejecting
@@ -310,7 +313,7 @@ class SwitchPort(NamedTuple):
     outside: bool = False
     responder: VlanResponder | None = None
     interface: Interface | None = None
-    """The topology file's settings for the attached interface. OpenFlow apps can read all of them."""
+    """The settings of this port's interface, as defined in the topology file."""
 
     def __hash__(self) -> int:
         """Hash the port. The `interface` field is left out, because it may hold unhashable values."""
@@ -328,10 +331,10 @@ class KnownMac(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SentOn:
-    """A forwarding entry that delivers relayed frames to a VM that is migrating to this host.
+    """A forwarding entry for a VM that is migrating to this host.
 
-    The VM is still registered on the source host, which relays the VM's frames to this host. The frames
-    arrive on the port `link`, and are sent to the VM's new local port `ofport`.
+    During the migration, the source host still receives the VM's traffic and relays it here. This entry
+    forwards that traffic from the port `link` to the VM's new port `ofport`.
     """
 
     tag: int
@@ -409,7 +412,10 @@ class Neighbour:
 
 
 CONNECTED_ROUTE = 0
-"""The ID of a NAT router's directly connected outside routes. Static routes are numbered from 1."""
+"""The route number for the subnets that are directly connected to a NAT router's outside.
+
+Static routes are numbered from 1, so the number 0 is free for this purpose.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -453,9 +459,10 @@ class FloatingRange:
 
 @dataclass(frozen=True, slots=True)
 class FloatingSource:
-    """A MAC address that is allowed to announce the virtual IPs in `prefix`.
+    """Permission for one MAC address to announce the virtual IP addresses in `prefix`.
 
-    `gateway` is the MAC address of the gateway that learns from the announcements.
+    The network's gateway learns the owner of a virtual IP from these announcements. `gateway` is the
+    gateway's own MAC address.
     """
 
     tag: int
@@ -468,10 +475,10 @@ class FloatingSource:
 
 @dataclass(frozen=True, slots=True)
 class NextHop:
-    """An external router behind an uplink, whose MAC address must be resolved at run time.
+    """An external router whose MAC address is learned through ARP or neighbour discovery.
 
-    `mac` is a placeholder, which is replaced by the learned MAC address when a packet leaves the uplink.
-    `gateway` is the source of the ARP or neighbour discovery requests, as (IP address, MAC address).
+    Packets for this router are first addressed to the placeholder `mac`. The learned address replaces the
+    placeholder at the uplink. `gateway` is the (IP address, MAC address) from which the lookups are sent.
     """
 
     tag: int
@@ -577,8 +584,8 @@ class LanWatch:
 class ServedAddress(NamedTuple):
     """An IP address of a network's DHCP and DNS service.
 
-    `routed` is true if the service shares the gateway's address. The service then receives only the traffic
-    for its own TCP and UDP ports.
+    `routed` is true if the network's gateway has the same IP address. In that case, packets are delivered to
+    the service only if they are for one of its TCP or UDP ports.
     """
 
     version: int
@@ -588,11 +595,10 @@ class ServedAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchService:
-    """The DHCP and DNS service of a network, which is attached to the port `ofport` of this bridge.
+    """A network's DHCP and DNS service on this bridge.
 
-    `link_local` is the IPv6 link-local address that is derived from `mac`. Router advertisements announce
-    this address as the router. `gateway` is the MAC address of the network's gateway, or 0 if the network has
-    no router.
+    `link_local` is the service's IPv6 link-local address, which router advertisements announce as the router
+    address. `gateway` is the MAC address of the network's router, or 0 if there is no router.
     """
 
     owner: Owner
@@ -703,9 +709,9 @@ class Underlay(NamedTuple):
 
 
 class TunnelPacket(NamedTuple):
-    """The header fields by which the userspace datapath recognises a tunnel packet to decapsulate.
+    """The destination MAC address, IP version and UDP port that identify a tunnel packet.
 
-    The fields are the destination MAC address, the IP version and the UDP port.
+    The userspace datapath decapsulates the packets that match these values.
     """
 
     mac: int
@@ -716,8 +722,7 @@ class TunnelPacket(NamedTuple):
 class TunnelGuard(NamedTuple):
     """A filter that drops forged VXLAN and Geneve packets inside virtual networks.
 
-    `exempt` contains the VLAN tags of the networks that may carry genuine tunnel packets, and are not
-    filtered.
+    Networks that may carry real tunnel traffic are not filtered. `exempt` lists their VLAN tags.
     """
 
     packets: tuple[TunnelPacket, ...]
@@ -729,12 +734,12 @@ NO_FEATURE_RESULTS: Mapping[str, Any] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """All data that the OpenFlow apps need to generate the flows of one bridge.
+    """All data that is needed to generate the OpenFlow flows of one bridge.
 
     Every tuple is sorted, so that the same topology always produces identical flows.
 
-    `carried` lists the ports whose conntrack zones contain connections transferred from another host.
-    `underlay` is set only for an underlay bridge. `bond` is true for the dedicated bridge of a bonded uplink.
+    `carried` lists the ports whose conntrack entries were copied from another host. `underlay` is set if the
+    bridge carries the host's tunnel traffic. `bond` is true if the bridge exists only to hold a bond.
     """
 
     name: str
@@ -757,7 +762,4 @@ class Switch:
     tunnel_guard: TunnelGuard | None = None
     next_hop_probes: tuple[NextHopProbe, ...] = ()
     features: Mapping[str, Any] = field(default_factory=lambda: NO_FEATURE_RESULTS, hash=False)
-    """Additional data that feature modules have computed for this bridge, by feature name.
-
-    Each value comes from the feature's `CompileHooks.result`.
-    """
+    """Maps each feature's name to the data that its `CompileHooks.result` computed for this bridge."""

@@ -74,7 +74,7 @@ def key(
     """
     release = Release(since) if isinstance(since, str) else since
     if release is not None and release.needed_to_read and since_if is None:
-        # An older daemon refuses an API request with an unknown key, even if the key has its default value.
+        # Do not serialise the key if it has its default value, because older daemons reject unknown keys.
         unused = field_arguments["default_factory"]() if "default_factory" in field_arguments else default
         field_arguments["exclude_if"] = lambda value: value == unused
     field: Any = Field(default, **field_arguments)

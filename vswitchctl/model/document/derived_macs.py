@@ -46,7 +46,7 @@ def next_hop_mac(topology: str, network: str, address: str) -> str:
 
 
 def nat_host_mac(topology: str, network: str) -> str:
-    """Return the MAC address, on the physical LAN, of the host that does source NAT for a network."""
+    """Return the MAC address that the host doing source NAT for a network uses on the physical LAN."""
     return derived_mac(topology, f"nat-host::{network}")
 
 
@@ -64,7 +64,10 @@ def probe_mac(topology: str, host: str) -> str:
 
 
 def vlan_probe_station(topology: str, uplink: str) -> int:
-    """Return a 32-bit ID for an uplink, which is embedded in the MAC addresses of VLAN test frames."""
+    """Hash the topology and uplink names to a 32-bit ID.
+
+    The frames that test the uplink's VLANs carry this ID in their MAC addresses.
+    """
     return int.from_bytes(hashlib.blake2b(f"{topology}/{uplink}".encode(), digest_size=4).digest())
 
 

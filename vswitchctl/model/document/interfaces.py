@@ -32,7 +32,7 @@ from vswitchctl.model.document.value_types import (
 
 
 class AllowedPair(Entity):
-    """Each `allowed` entry lets an interface send from an additional MAC address or IP address."""
+    """An additional source MAC address or IP address that an interface is allowed to use."""
 
     mac: Mac | None = key(
         None,
@@ -54,19 +54,21 @@ class AllowedPair(Entity):
 
 
 class NicSettings(Entity):
-    """The base class for topology keys that both interfaces and port groups have.
+    """The base class for the settings that interfaces and port groups have in common.
 
-    Declare new common keys in this class. A VM that joins a network through libvirt gets the values of its
-    port group. Older common keys, such as `acls`, are declared in each subclass, because their descriptions,
-    order and minimum releases differ.
+    Add new common settings here. A VM that is attached through libvirt takes their values from its port
+    group.
+
+    Older settings, such as `acls`, are declared separately in the two subclasses, because they differ in
+    description, order and minimum release.
     """
 
 
 class PortGroup(NicSettings):
-    """A port group holds the settings for VM NICs that join a network through libvirt.
+    """A port group is a set of interface settings that several VM NICs can share.
 
-    To connect a VM's NIC to a network, write the network's name in the VM's libvirt XML. Each key of a port
-    group works like the interface key with the same name.
+    Port groups apply to NICs that select their network in the VM's libvirt XML. The keys have the same
+    meaning as the keys of an interface.
     """
 
     port_security: StrictBool = key(
@@ -257,11 +259,7 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Convert `ip: auto` into an internal request for automatic IP addresses.
-
-        The keyword 'auto' is removed from `ip`. The field `chosen` is initialised instead, and later receives
-        the allocated addresses.
-        """
+        """Replace `ip: auto` with the field `chosen`, which will hold the allocated IP addresses."""
         if not isinstance(data, Mapping) or "ip" not in data:
             return data
         entries = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)

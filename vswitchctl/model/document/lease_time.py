@@ -25,7 +25,7 @@ def parse_seconds(text: str) -> int | None:
     if not re.fullmatch(f"(?:{_TERM}){{1,5}}", text):
         return None
     terms = re.findall(_TERM, text)
-    if len(terms) > 1 and not terms[-1][1]:  # In '1h30', the 30 could mean minutes or seconds.
+    if len(terms) > 1 and not terms[-1][1]:  # Reject '1h30', because the unit of 30 is ambiguous.
         return None
     return int(sum(Fraction(number) * _UNITS[unit[:1] or "s"] for number, unit in terms))
 
@@ -36,7 +36,7 @@ def lease_seconds(lease_time: str) -> int:
 
 
 def _normalize(value: Any) -> str:
-    """Return the time as one number and one unit, which is the form that dnsmasq reads."""
+    """Convert a lease time to the format of dnsmasq, for example '1h 30min' to '90m'."""
     seconds = parse_seconds(str(value)) if isinstance(value, str | int | float) else None
     if seconds is None or not MIN_SECONDS <= seconds <= MAX_SECONDS:
         raise ValueError(

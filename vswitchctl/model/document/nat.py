@@ -124,10 +124,10 @@ class Range(NamedTuple):
 
     @property
     def shares(self) -> int:
-        """Return the number of buckets that are used to map inside addresses to NAT pool addresses.
+        """Return the number of buckets for distributing clients over the NAT pool.
 
-        The lowest bits of an inside address select its bucket. If the pool size is not a power of two,
-        additional buckets spread the load more evenly over the pool.
+        The lowest bits of a client's IP address select a bucket, and each bucket maps to one pool address. If
+        the pool size is not a power of two, extra buckets are used to even out the load.
         """
         size = self.last - self.first + 1
         return size if size.bit_count() == 1 else min(MAX_POOL, 4 << size.bit_length())
@@ -171,17 +171,23 @@ The related data connections inherit the bit. `model/state/conntrack.py` defines
 """
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
-"""The start of the rule number ranges for floating IPs, port forwards and source NAT.
+"""The base numbers for the rules of floating IPs, port forwards and source NAT.
 
-A flow's cookie contains a rule number, which identifies the router setting that produced the flow. Static
-routes use the numbers below `FLOATING_RULE`.
+A router's flows store a rule number in their cookies, so that each flow can be traced to a setting. For
+example, `FORWARD_RULE + 2` is the second port forward. Numbers below `FLOATING_RULE` are static routes.
 """
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
-"""The ID in the cookie of the flow that drops new connections if source NAT has no free port."""
+"""Identifies the flow that drops new connections when source NAT runs out of ports.
+
+The number is stored in the flow's cookie.
+"""
 
 INSIDE_SOURCE_RULE = SOURCE_RULE + 2
-"""The ID in the cookies of the flows that drop outside packets with a spoofed inside address."""
+"""Identifies the anti-spoofing flows that drop external packets with an internal source address.
+
+The number is stored in the cookies of these flows.
+"""
 
 
 def rule_path(rule: int) -> str:
@@ -198,8 +204,9 @@ def rule_path(rule: int) -> str:
 
 
 def place_in_list(rule: int) -> int:
-    """Return the 1-based position of a route, floating IP or port forward in the router's list.
+    """Convert the rule number in a flow's cookie to a list position in the router's settings.
 
-    The result is 0 for source NAT, which is a single setting in the topology file.
+    For example, the result is 2 for the second port forward. The result is 0 for source NAT, which is not a
+    list.
     """
     return int(rule_path(rule).rpartition("/")[2] or 0)

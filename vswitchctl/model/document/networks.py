@@ -42,7 +42,7 @@ def _expand_libvirt_boolean(value: object) -> object:
 
 
 OWN_NAME = "true"
-"""The value of the `libvirt` key if a network has the same name in libvirt as in the topology."""
+"""The internal form of `libvirt: true`, which means that libvirt uses the network's own name."""
 
 LibvirtName = Annotated[
     Name | None,

@@ -19,7 +19,7 @@ from vswitchctl.model.topology import (
 
 
 class NodeDocument(BaseModel):
-    """A namespace or a VM with the same keys as in a topology file, and the links of its interfaces."""
+    """The definition of one namespace or VM and its links, in the syntax of the topology file."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -60,10 +60,10 @@ def is_of(link: Link, node: str) -> bool:
 
 
 def node_document(topology: Topology, name: str) -> NodeDocument | None:
-    """Return the definition of one VM or namespace, with its links and automatic IP addresses.
+    """Return the definition of the named VM or namespace, or None if it does not exist.
 
-    Return None if the topology has no VM or namespace with this name. The node's `standalone` key is reset to
-    false, because its value is determined again when the node is stored.
+    The result includes the node's links and automatically assigned IP addresses. The `standalone` flag is
+    cleared, because it is recomputed when the node is stored.
     """
     node = topology.nodes.get(name)
     if not isinstance(node, EndpointNode):

@@ -60,8 +60,8 @@ class Placed(Entity):
 class Bridge(Placed):
     """An Open vSwitch bridge.
 
-    A bridge with the key 'openflow' is on a remote switch that runs no vswitchctl daemon. The key
-    'host' names the host whose daemon manages the remote switch.
+    Set 'openflow' if the bridge is on a remote switch, which runs no vswitchctl daemon. In that case, 'host'
+    selects the host that manages the switch.
     """
 
     kind: Literal["bridge"]
@@ -231,7 +231,7 @@ EndpointNode = Namespace | Vm
 
 
 SEPARATE = "separate"
-"""The value of an uplink's `lan` key if no other uplink is connected to the same physical LAN."""
+"""`lan: separate` declares that an uplink is the only uplink on its physical LAN."""
 
 
 class Bond(BaseModel):

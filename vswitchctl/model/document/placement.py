@@ -38,7 +38,7 @@ def remote_switches(topology: Topology) -> Mapping[str, RemoteSwitch]:
     """Return the topology's remote switches, indexed by an address such as 'ssl:198.51.100.7:6640'."""
     switches: dict[str, RemoteSwitch] = {}
     for name, node in topology.nodes.items():
-        # The type is compared directly, because `isinstance` is slow for nodes that are not bridges.
+        # Use `type(node) is Bridge`, because `isinstance` is slow when the type does not match.
         if type(node) is Bridge and node.switch is not None:
             switch = switches.get(node.switch)
             sessions = {**(switch.sessions if switch else {}), name: node.openflow or ""}
@@ -108,7 +108,7 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
 
 
 _LAST_PLACEMENT: Final = Latest(_compute_placement, layout_parts)
-"""Caches the latest node-to-host mapping, which each compilation needs about a dozen times."""
+"""Caches the node-to-host mapping, because compiling a topology reads it about a dozen times."""
 
 
 def daemons(topology: Topology) -> Mapping[str, str]:
@@ -123,7 +123,7 @@ def daemons(topology: Topology) -> Mapping[str, str]:
 def _declared_location(node: Node, only: str | None) -> str | None:
     """Return the host or remote switch that the topology file specifies for a node, or None.
 
-    If the topology has exactly one host, the parameter `only` names that host, and bridges default to it.
+    `only` is the default host for bridges. It is set if the topology has exactly one host.
     """
     if isinstance(node, Bridge):
         return node.switch or node.host or only
@@ -141,10 +141,10 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 
 
 def is_here(place: str | None, host: str, home: str) -> bool:
-    """Check whether a node whose location is `place` is on the given host.
+    """Check whether a node is on `host`.
 
-    `place` is empty if the topology declares no hosts. The node is then on the host `home`. If both values
-    are empty, every host matches.
+    `place` is the node's assigned host. If `place` is empty, the topology's default host `home` is used. If
+    `home` is empty too, the result is true for every host.
     """
     return place is not None and (place or home or host) == host
 

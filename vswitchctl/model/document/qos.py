@@ -185,9 +185,9 @@ class BothWays(BaseModel):
 
 
 def _both_directions_validator(check: Callable[[Any], Any]) -> BeforeValidator:
-    """Return a validator that applies a single limit to both inbound and outbound traffic.
+    """Return a validator that expands a single limit to {'in': limit, 'out': limit}.
 
-    The limit is validated before it is copied, so an invalid limit causes only one error message.
+    The limit is validated first, so that an invalid value is reported only once.
     """
 
     def spread(value: Any) -> Any:

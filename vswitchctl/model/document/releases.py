@@ -34,7 +34,7 @@ class Release:
     only the hosts that run the topology must be upgraded.
     """
     first_use_only: bool = False
-    """If true, host versions are checked only when a topology starts to use the release's features."""
+    """Whether to skip the check of host versions if the topology already uses this release's keys."""
 
 
 NAT: Final = Release(

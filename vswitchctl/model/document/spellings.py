@@ -1,8 +1,10 @@
-"""Normalise the different spellings of IP addresses, MAC addresses, lists and integers.
+"""Convert IP addresses, MAC addresses, lists and integers from user input to a standard form.
 
-A subnet without a prefix length, such as '10.1.0.0', is rejected. Otherwise a deny rule would match one
-address instead of the intended subnet. Topologies that are already in the database are validated more
-leniently, so that an upgrade does not change their meaning.
+A subnet must have a prefix length. If '10.1.0.0' were accepted, a deny rule would block only that one
+address.
+
+The checks are less strict for topologies that are already stored, so that these topologies keep their meaning
+after an upgrade.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from typing import Any, Final
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
 
 STORED: Final = {"stored": True}
-"""The pydantic context for validating stored topologies. It permits older releases' syntax."""
+"""The pydantic validation context that lets stored topologies use the syntax of older releases."""
 
 
 def _is_stored(info: ValidationInfo) -> bool:

@@ -55,7 +55,7 @@ def _wrap_single_group(value: Any) -> Any:
 
 
 class Expect(Entity):
-    """This section states which endpoints must be able to reach each other.
+    """The `expect` section of a topology file lists the endpoints that must reach each other.
 
     `vswitchctl verify` checks these expectations.
     """
@@ -70,7 +70,7 @@ class Expect(Entity):
 
 
 def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespace | Vm:
-    """Return the node with a VLAN interface added for each network that its trunks carry.
+    """Return the node with `trunk: all` expanded into one VLAN interface per network.
 
     A network is skipped if the trunk already has an interface in that network.
     """
@@ -94,7 +94,7 @@ def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespa
 
 
 def _refuse_large_trunks(nodes: Mapping[str, Node], tagged: Mapping[str, Network]) -> None:
-    """Raise ValueError if `trunk: all` would add too many interfaces. Existing interfaces do not count."""
+    """Raise ValueError if `trunk: all` would generate too many new VLAN interfaces."""
     tenant_networks = Counter(network.tenant for network in tagged.values())
     added = 0
     for node in nodes.values():
@@ -214,7 +214,7 @@ class Topology(Entity):
         """Return the interface with the name 'node:interface', or None if it does not exist."""
         node_name, _, interface_name = end.partition(":")
         node = self.nodes.get(node_name)
-        # This method is called very often, and `isinstance` is twice as fast with a tuple as with a union.
+        # Pass a tuple to `isinstance`, because a union takes twice as long and this is a hot path.
         return node.interfaces.get(interface_name) if isinstance(node, (Namespace, Vm)) else None
 
     def endpoints(self) -> dict[str, Interface]:
@@ -278,11 +278,11 @@ class Topology(Entity):
         return derived_macs.next_hop_mac(self.name, network, address)
 
     def nat_host_mac(self, network: str) -> str:
-        """Return the LAN-side MAC address of the host that performs source NAT for a network."""
+        """Return the MAC address that the host doing source NAT for a network uses on the physical LAN."""
         return derived_macs.nat_host_mac(self.name, network)
 
     def nat_hop_mac(self, router: str, address: str) -> str:
-        """Return the temporary destination MAC address that routed packets have before NAT."""
+        """Return a placeholder MAC address for a router's next hop, used until NAT is applied."""
         return derived_macs.nat_hop_mac(self.name, router, address)
 
     def endpoint_mtu(self, end: str) -> int:
@@ -316,9 +316,10 @@ def entities(topology: Topology) -> tuple[str, ...]:
 
 
 def count_of(topology: Topology) -> int:
-    """Estimate the number of objects in a topology without listing them.
+    """Quickly estimate the number of objects in a topology.
 
-    The number of interfaces is assumed to equal the number of links, because most links attach one interface.
+    Most links attach one interface. Each link is therefore counted twice, which avoids counting the
+    interfaces.
     """
     sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
     return sum(len(getattr(topology, name)) for name in sections)

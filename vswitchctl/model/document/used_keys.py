@@ -1,6 +1,6 @@
-"""Find the keys in a topology that need a minimum vswitchctl release, or that name an endpoint.
+"""Search a topology for references to endpoints, and for keys that older releases lack.
 
-The search skips sections of the topology that cannot contain these keys.
+The search skips the sections in which no match is possible.
 """
 
 from __future__ import annotations
@@ -19,10 +19,9 @@ KeyPath = tuple[str | int, ...]
 
 
 def required_releases(part: object) -> dict[Release, set[str]]:
-    """Find the minimum vswitchctl releases that the settings in `part` require.
+    """Map each minimum vswitchctl release to the keys in `part` that require this release.
 
-    `part` is a topology, one object such as a router, or a tuple or mapping of objects. The result maps each
-    release to the names of the keys that require it.
+    `part` can be a whole topology, a single object such as a router, or a collection of objects.
     """
     releases: dict[Release, set[str]] = {}
     for release, name in _find_releases(_unpack([part])):
@@ -84,10 +83,7 @@ def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]
 
 @cache
 def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
-    """Return the fields of a pydantic model that a search for the metadata `option` must visit.
-
-    A field is included if the option is set on the field itself or on any field nested inside it.
-    """
+    """Return the model's fields that have `option` set, either directly or in a nested field."""
     return tuple(
         declared
         for declared in declared_keys(model).values()

@@ -35,7 +35,7 @@ def tag_of(name: str) -> int:
 
 
 def nic_of(name: str) -> str:
-    """Return the MAC address in the name of a VM's interface, without a VLAN suffix such as '.101'."""
+    """Strip the VLAN suffix, such as '.101', from a VM's interface name to get the MAC address."""
     return name.partition(".")[0]
 
 

@@ -48,14 +48,14 @@ See `openflow_apps/conntrack/recovered_connections.py`.
 """
 
 UDP_TIMEOUT = 150
-"""An idle UDP connection through NAT lasts this many seconds. RFC 4787 (REQ-5) requires two minutes."""
+"""The idle timeout for UDP through NAT, in seconds. RFC 4787 (REQ-5) requires at least 120."""
 
 
 class TimeoutResult(NamedTuple):
     """The result of setting the timeouts of conntrack zones."""
 
     complete: bool = True
-    """False if the caller must set the timeouts again after ovs-vswitchd has applied a pending change."""
+    """Whether the update is finished. If false, the caller must try again later."""
     foreign_zones: frozenset[int] = frozenset()
     """The conntrack zones that were left unchanged, because another program has configured them."""
 
@@ -121,9 +121,10 @@ class Connection(NamedTuple):
 
     @property
     def opened(self) -> Connection:
-        """Return the conntrack entry as it was before it was copied from another host.
+        """Return the original form of a conntrack entry that was copied from another host.
 
-        Copying sets bits in ct_mark and may swap the original and reply directions. Both changes are undone.
+        A copy has extra bits in ct_mark, and its two directions may be swapped. This property clears the bits
+        and restores the directions.
         """
         if not self.mark & (CARRIED | RENEWED):
             return self

@@ -144,10 +144,10 @@ class LibvirtNetwork:
 
 @dataclass(frozen=True, slots=True)
 class ObservedDomains:
-    """The domains and networks that each libvirt connection last reported.
+    """The latest known libvirt domains and networks.
 
-    `silent` maps the URI of each unresponsive connection to the reason. The domains of such a connection may
-    be out of date.
+    `silent` maps each unreachable libvirt URI to an error message. The data from these URIs may be out of
+    date.
     """
 
     domains: tuple[Domain, ...] = ()
@@ -254,7 +254,7 @@ class VmFacts:
         )
 
     def of(self, domains: frozenset[str]) -> VmFacts:
-        """Return a copy of the VM information that is restricted to the given domains."""
+        """Return a copy that describes only the given libvirt domains."""
         if not domains:
             return VmFacts()
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}

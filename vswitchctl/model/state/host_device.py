@@ -9,7 +9,7 @@ from vswitchctl.model.document.device_names import IFNAME_MAX, device_name
 
 
 def host_port(device: str) -> str:
-    """Return the name of the device that the host uses while it shares its NIC with a bridge.
+    """Return the name of the device that holds the host's addresses while its NIC is in a bridge.
 
     For the NIC 'eth0', the name is 'eth0-host'.
     """
@@ -18,15 +18,16 @@ def host_port(device: str) -> str:
 
 
 def host_port_peer(device: str) -> str:
-    """Return the name of the bridge port for the host's own traffic, if the bridge shares its NIC."""
+    """Return the name of the bridge-side end of the veth pair that connects the host to a bridge."""
     return device_name("", device, "host port")
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitedUse:
-    """The configuration that the host is expected to restore on a NIC, such as its IP addresses.
+    """The settings, such as IP addresses, that the daemon expects to reappear on a NIC.
 
-    The configuration was saved before the daemon started. `record` is the path of the saved file.
+    The NIC had these settings before the daemon started. `record` is the path of the file in which they were
+    saved.
     """
 
     configuration: tuple[str, ...]

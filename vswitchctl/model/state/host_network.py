@@ -31,7 +31,7 @@ class HostInterface:
     has_ipv6: bool = False
     """Whether the device has a global IPv6 address."""
     leased: bool = False
-    """Whether an address of the device expires, as addresses from DHCP and SLAAC do."""
+    """Whether the device has a dynamic IP address, for example from DHCP or SLAAC."""
 
 
 @dataclass(frozen=True, slots=True)

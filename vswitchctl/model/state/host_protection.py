@@ -17,7 +17,7 @@ class HostFilter(StrEnum):
     """Block all frames from reaching the host's IP stack. The userspace datapath still sees them."""
 
     LINK_LOCAL = "link-local"
-    """The filter drops link-local frames, which a Linux bridge delivers to the host without forwarding."""
+    """Drop link-local frames, because a Linux bridge would pass them to the host's IP stack."""
 
 
 @dataclass(frozen=True, slots=True)

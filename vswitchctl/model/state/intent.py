@@ -120,9 +120,9 @@ def nodes_at(stored: Stored, host: str) -> frozenset[str]:
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
-    """Return a cache key for results that depend on a topology's conntrack zones.
+    """Return the parts of a topology that affect its conntrack zones, for use as a cache key.
 
-    The key omits ACLs and groups, so editing them does not invalidate the cache.
+    ACLs and groups are left out, so that editing them does not invalidate the cache.
     """
     return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
@@ -190,7 +190,7 @@ class PolicyChange:
         return f"{self.section}/{self.name}"
 
     def applied(self, topology: Topology) -> Topology:
-        """Return a shallow copy of the topology in which the ACL or group is replaced or removed."""
+        """Return a shallow copy of the topology with this ACL or group change applied."""
         entries = dict(getattr(topology, self.section))
         if self.value is None:
             entries.pop(self.name, None)

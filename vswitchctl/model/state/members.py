@@ -77,7 +77,7 @@ class Member(NamedTuple):
 
     @property
     def domain_name(self) -> str:
-        """Return the name of the domain as libvirt has it."""
+        """Return the exact name of the VM in libvirt."""
         return self.exact_name or self.name
 
 
@@ -93,9 +93,9 @@ def effective(members: Iterable[Member]) -> list[Member]:
 
 
 class RefusedClaim(NamedTuple):
-    """A rejected report in which a host claimed to have a VM's NIC, with the reason for rejection.
+    """The reason why vswitchctl rejected a host's claim that a VM's NIC is on that host.
 
-    `temporary` is true if a normal migration can briefly cause the same rejection.
+    `temporary` is true if the rejection may be a brief side effect of a normal migration.
     """
 
     host: str
@@ -107,7 +107,10 @@ class RefusedClaim(NamedTuple):
 
     @property
     def text(self) -> str:
-        """Explain why a host's report of a NIC was rejected. The untrusted MAC address is quoted."""
+        """Return a message that explains why the host's claim to a VM's NIC was rejected.
+
+        The MAC address is escaped with `repr`, because it is untrusted input.
+        """
         return (
             f"host '{self.host}' reports that it has NIC {self.mac!r} of VM '{self.name}' running locally, "
             f"but this claim is refused by vswitchctl: {self.reason}"

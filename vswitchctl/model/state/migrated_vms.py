@@ -8,8 +8,9 @@ from typing import NamedTuple
 class Move(NamedTuple):
     """A host's report that a VM or namespace has migrated to another host.
 
-    `number` counts the VM's migrations, starting at 1. `base` is the VM's bridge in the topology file at the
-    time of the migration. If the user later chooses a different bridge in the file, the report is ignored.
+    `number` is 1 for the VM's first migration, 2 for the second, and so on. `base` is the bridge that the
+    topology file specified for the VM. The report becomes invalid if the user moves the VM to another bridge
+    in the file.
     """
 
     host: str

@@ -41,7 +41,7 @@ ROOT = ""
 
 
 def whole_topology(name: str) -> Owner:
-    """Return the identifier under which a failure of an entire topology is reported."""
+    """Return the `Owner` to use for errors that affect a whole topology rather than one object."""
     return Owner(name, "topology")
 
 
@@ -168,10 +168,10 @@ class TapSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostPortSpec:
-    """The substitute device, such as 'eth0-host', that the host uses while its NIC is in a bridge.
+    """A device, such as 'eth0-host', that keeps the host connected while its NIC is in a bridge.
 
-    Only the kernel datapath needs a substitute device. `moved` is true if the device has taken over the NIC's
-    MAC address, IP addresses and routes.
+    Only the kernel datapath needs this device. `moved` is true if the NIC's MAC address, IP addresses and
+    routes have been moved to the device.
     """
 
     owner: Owner
@@ -203,22 +203,23 @@ class UnderlaySpec:
 
     @property
     def has_bridge(self) -> bool:
-        """Check whether the underlay has a bridge, which the userspace datapath needs for tunnels."""
+        """Check whether the tunnel NIC has a dedicated bridge. Only the userspace datapath needs one."""
         return bool(self.addresses)
 
 
 def carries_tunnels(owner: Owner) -> bool:
     """Check whether a bridge is an underlay bridge, which carries a host's tunnel traffic.
 
-    `owner` is the topology object that the bridge belongs to. For an underlay bridge, this object is a host.
+    Underlay bridges are recognised by their `owner`, which has the form 'hosts/NAME'.
     """
     return owner.entity.startswith("hosts/")
 
 
 def carries_bond(owner: Owner, bridge: str) -> bool:
-    """Check whether a bridge was created to hold the bond of an uplink.
+    """Check whether the bridge is an extra bridge that vswitchctl created for a bonded uplink.
 
-    A bond's bridge has a generated name, whereas an ordinary bridge is named after its node in the topology.
+    These bridges are recognised by their generated names. An ordinary bridge has the same name as its node in
+    the topology.
     """
     return owner.entity.startswith("nodes/") and owner.entity != f"nodes/{bridge}"
 
@@ -256,11 +257,10 @@ class PortKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VifMarks:
-    """The external_ids in the Interface row of a VM's port (see ovs-vswitchd.conf.db(5)).
+    """The metadata of a VM's port, stored in Interface:external_ids (ovs-vswitchd.conf.db(5)).
 
-    `domain` is the VM's name, which is stored in case libvirt stops responding. `former` is the port's
-    original Open vSwitch bridge and VLAN, if any, such as 'br0 tag=5'. vswitchctl later returns the port to
-    that bridge.
+    `domain` keeps the VM's name available while libvirt is unreachable. If vswitchctl took the port from
+    another bridge, `former` records that bridge and VLAN ('br0 tag=5'), so that the port can be moved back.
     """
 
     iface_id: str
@@ -462,10 +462,10 @@ class ObservedOvs:
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """The reason why a topology object does not work as declared, although all changes were applied.
+    """A problem that a topology object still has after all changes were applied.
 
-    The status 'failed' means that a policy is not enforced. The status 'in-sync' means that the object is
-    fully configured, but has a limitation.
+    `status` is 'failed' if a policy is not enforced. It is 'in-sync' if the object works but has a
+    limitation.
     """
 
     status: Literal["pending", "stale", "bypasses", "failed", "in-sync"]

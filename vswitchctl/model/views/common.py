@@ -11,14 +11,13 @@ from pydantic import BaseModel, ConfigDict, Field
 class View(BaseModel):
     """The base class of all API responses (views).
 
-    `owner` is a template, such as 'acls/{acl}', that names the topology object that the view describes. The
-    template is filled with the view's fields. The tenant that owns the object can see the view. If `owner` is
-    empty, no tenant can see the view.
+    `owner` determines which tenant may see a response. For example, 'acls/{acl}' means the tenant that owns
+    the ACL named in the field `acl`. An empty `owner` hides the response from all tenants.
 
-    `own_names` lists the fields that contain names of topology objects. Each such field is named after a
-    section of the topology file, such as `acls`. In these fields, a tenant sees only its own objects.
+    `own_names` lists the fields in which a tenant sees only the names of its own objects. These fields must
+    be named after sections of the topology file, such as `acls`.
 
-    pydantic builds the validator of a view on first use, because most processes use only a few views.
+    Validators are built on first use, because most processes need only a few views.
     """
 
     model_config = ConfigDict(frozen=True, defer_build=True)
@@ -28,19 +27,19 @@ class View(BaseModel):
 
 
 class RequestBody(View):
-    """The base class of API request bodies, whose validators are built immediately.
+    """The base class of API request bodies.
 
-    FastAPI suppresses a pydantic warning while it sets up a route. A validator that was built later would
-    emit that warning.
+    Lazy building of pydantic validators is disabled here, because it would print a warning. FastAPI
+    suppresses that warning only while it sets up the routes.
     """
 
     model_config = ConfigDict(defer_build=False)
 
 
 class OnHost(View):
-    """The base class of API views that describe an object on one host.
+    """The base class of API responses that describe an object on one host.
 
-    `api/fan_out.py` merges the lists of such views from all hosts.
+    To list the objects of the whole cluster, `api/fan_out.py` merges the responses of all hosts.
     """
 
     host: str = Field("", description="The host that the object is on.")
@@ -58,7 +57,7 @@ class Counted(OnHost):
     bytes: int = 0
 
     def plus(self, other: Self) -> Self:
-        """Return a copy of this view with the packet and byte counters of another host added."""
+        """Return a copy with the packet and byte counters of `self` and `other` added together."""
         counts = {"packets": self.packets + other.packets, "bytes": self.bytes + other.bytes}
         return self.model_copy(update={"host": "", **counts})
 

@@ -62,10 +62,10 @@ class EndsView(View):
 
 
 class ConnectionView(OnHost):
-    """A conntrack entry of an interface with ACLs, or of a router that translates the connection (NAT).
+    """A conntrack entry that is used for ACLs or for NAT.
 
-    A connection between two interfaces with ACLs has two entries. A translated connection of an interface
-    with ACLs also has two entries.
+    One connection can have several entries. Each interface with ACLs has its own entry, and so does a router
+    that applies NAT.
     """
 
     owner = "{entity}"

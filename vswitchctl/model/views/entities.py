@@ -138,7 +138,7 @@ class GenerationView(View):
 
 
 class Draft(RequestBody):
-    """A topology document to validate, with the source line of each entity."""
+    """A request to validate a topology, with the 'file:line' at which each object is defined."""
 
     topology: dict[str, Any] = Field(
         description=(
