@@ -25,13 +25,13 @@ FEATURES_PACKAGE = "vswitchctl.features"
 
 
 class Hooks:
-    """The callbacks through which a network feature extends a component such as the compiler.
+    """The base class for the callbacks of a network feature, such as NAT.
 
-    Each component defines its own subclass.
+    Each core component, such as the compiler, defines a subclass that lists the callbacks it supports.
     """
 
     module: ClassVar[str]
-    """The name of the module in which each feature defines these hooks, such as `checks`."""
+    """The name of the module that holds the hooks in each feature's folder, such as `checks`."""
 
 
 EngineHooks = TypeVar("EngineHooks", bound=Hooks)

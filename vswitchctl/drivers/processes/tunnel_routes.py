@@ -33,7 +33,7 @@ _ROUTE = re.compile(r"User: (\S+) (?:MARK \d+ )?dev (\S+)(?: GW (\S+))? SRC ")
 """This pattern matches a user-added route in the output of ovs/route/show (lib/ovs-router.c)."""
 
 _LOCAL_ROUTE = re.compile(r"Cached: (?!fe80:)(\S+) dev (\S+)() SRC \S+ local")
-"""This pattern matches a local route that ovs-vswitchd copied from the kernel, unless it is link-local."""
+"""This pattern matches the kernel's local routes in `ovs/route/show`, except link-local routes."""
 
 
 class TunnelRoutes:
@@ -45,8 +45,8 @@ class TunnelRoutes:
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
         """Return the routes in ovs-vswitchd, grouped by output device.
 
-        The result is empty if ovs-vswitchd does not reply, because no tunnels exist in that case either.
-        Local routes are included, so that an unwanted local route on a bridge is detected as drift.
+        The result includes the kernel's local routes, so that the caller can detect an unwanted local route
+        on a bridge. If ovs-vswitchd does not reply, assume that it is stopped and has no routes or tunnels.
         """
         try:
             lines = self._appctl("ovs/route/show").splitlines()
@@ -76,9 +76,9 @@ class TunnelRoutes:
         ]
         if not adding:
             return self._run(deleting)
-        # Before adding routes, send at least one command to ovs-vswitchd on a separate connection.
-        # Between connections, ovs-vswitchd reads the kernel's route changes (vswitchd/ovs-vswitchd.c).
-        # A local route that the kernel deleted must vanish from ovs-vswitchd before a new route is added.
+        # ovs-vswitchd must notice deleted kernel routes before any new route is added.
+        # ovs-vswitchd reads the kernel's changes between two connections (vswitchd/ovs-vswitchd.c).
+        # Always use two connections, and send 'version' on the first if there is nothing to delete.
         return self._run(deleting or [("version",)]) or self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:

@@ -14,9 +14,10 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(30.0)
-"""ovs-vswitchd must reply within this many seconds.
+"""The timeout for a reply from ovs-vswitchd, in seconds.
 
-ovs-vswitchd replies only once per iteration of its main loop, and each trace takes several milliseconds.
+The timeout is long because ovs-vswitchd replies only once per iteration of its main loop. In addition, each
+`ofproto/trace` command in a batch takes several milliseconds.
 """
 
 MAX_READ_BYTES = 1 << 16
@@ -77,7 +78,7 @@ class Unixctl:
         if reply.startswith(_REPLY_PREFIX) and reply.endswith(_REPLY_SUFFIX):
             text = str(memoryview(reply)[len(_REPLY_PREFIX) : -len(_REPLY_SUFFIX)], "utf-8")
             lines = text.split(r"\n")
-            # The lines need no JSON decoding if newlines were the only escaped characters.
+            # Skip the slow JSON decoding if no line contains a backslash escape.
             if not any(map(contains, lines, repeat("\\"))):
                 return lines[:-1] if lines[-1] == "" else lines
         return self(command, *arguments).splitlines()

@@ -18,7 +18,7 @@ PROBE_MAC: Final = "02:76:73:68:6c:74"
 """The source MAC address of all probes, a locally administered address that spells 'vshlt' in ASCII."""
 
 _PROBE_IDENTIFIER: Final = 0x0076_73FF_FE68_6C74
-"""This IPv6 interface identifier is derived from the probes' MAC address (RFC 4291 appendix A)."""
+"""The low 64 bits of a probe's IPv6 source address, derived from PROBE_MAC (RFC 4291 appendix A)."""
 
 _PROBE_LINK_LOCAL: Final = str(IPv6Address(0xFE80 << 112 | _PROBE_IDENTIFIER))
 _BROADCAST, _ALL_NODES_MAC, _ALL_NODES = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "ff02::1"
@@ -53,9 +53,11 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
     """Return broadcast or multicast probes for a NIC that did not reply to a unicast probe.
 
-    The NIC may have an unexpected MAC address. Some operating systems also ignore ARP packets that contain
-    their own MAC address, so the result includes an ordinary ARP request. The sender of that request is the
-    network address of the subnet, which no host uses.
+    These probes reach the NIC even if its MAC address is not the expected one.
+
+    For IPv4, the first probe names the NIC's own MAC address as the ARP sender. Some operating systems ignore
+    that probe, so the second probe is an ordinary ARP request. Its sender IP is the subnet's network address,
+    such as 10.1.0.0, which no host uses.
     """
     interface = ip_interface(address)
     target = str(interface.ip)
@@ -70,12 +72,12 @@ def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
 
 
 def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
-    """Yield probes that discover the actual IP address of a NIC that lacks the expected address."""
+    """Yield probes to find out which IP address a NIC uses instead of the expected address."""
     interface = ip_interface(address)
     subnet = interface.network
     if isinstance(subnet, IPv6Network):
-        # A VM replies to an all-nodes ping from the address that best matches the ping's source (RFC 6724).
-        # Send the ping from the expected subnet to learn the VM's address in that subnet.
+        # Ping all IPv6 nodes from an address in the subnet that the VM is expected to use.
+        # A VM with several addresses replies from its address in the sender's subnet (RFC 6724).
         source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
         echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
         if source != interface.ip:

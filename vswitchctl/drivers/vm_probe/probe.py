@@ -64,7 +64,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
             for position, (number, is_ipv6) in enumerate(sorted(waiting)):
                 search = attempt == 2 and position < MAX_SEARCHES
                 taps.send(targets[number].device, _probes(targets[number], is_ipv6, attempt, search))
-            # Wait at least a tenth of the timeout for replies, because sending the probes can be slow.
+            # Even if sending the probes was slow, leave at least a tenth of the timeout for the replies.
             deadline = max(started + timeout * (attempt + 1) / MAX_ATTEMPTS, time.monotonic() + timeout / 10)
             for device, frame in taps.receive(deadline):
                 sender = frames.sender_of(frame) if device in senders else None

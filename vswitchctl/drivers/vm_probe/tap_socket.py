@@ -64,7 +64,7 @@ class TapSocket:
             self._socket.setsockopt(_SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
             try:
                 self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, MAX_BUFFER_BYTES)
-            except PermissionError:  # In a user namespace, net.core.rmem_max limits the buffer.
+            except PermissionError:  # Without privileges, net.core.rmem_max caps the buffer size.
                 self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MAX_BUFFER_BYTES)
         except OSError:
             self.close()

@@ -32,10 +32,14 @@ from vswitchctl.topology.queries.vm_references import parse_reference, peer_ends
 MAX_CACHED_TOPOLOGIES = 64
 
 PROTOCOLS_WITHOUT_PORT_TRACKING = ("sctp", 132)
-"""For SCTP, connection tracking in the userspace datapath considers the addresses and ignores the ports."""
+"""The userspace datapath tracks SCTP connections by IP address only, and ignores their ports."""
 
 IPV6_EXTENSIONS = (0, 43, 44, 51, 60)
-"""These protocol numbers are IPv6 extension headers (RFC 8200 section 4.1), which Open vSwitch skips."""
+"""The protocol numbers of IPv6 extension headers (RFC 8200 section 4.1).
+
+An ACL rule cannot match these numbers in IPv6, because Open vSwitch skips extension headers when it parses a
+packet.
+"""
 
 
 def groups(subject: Subject) -> Iterator[Issue]:
@@ -158,7 +162,7 @@ def interfaces(subject: Subject) -> Iterator[Issue]:
 
 
 def _acl_check_key(node: Namespace | Vm, interface: Interface) -> tuple[str, str, tuple[str, ...]]:
-    """Return an interface's tenant, network and ACL list, which determine if its ACLs are valid."""
+    """Return the settings of an interface that matter for ACL validation: tenant, network and ACLs."""
     return node.tenant, interface.network, interface.acls
 
 
@@ -196,7 +200,10 @@ def check_interface_acls(subject: Subject, placed: PlacedInterface, path: Path) 
 
 @lru_cache(maxsize=MAX_CACHED_TOPOLOGIES)
 def _interface_cache(topology_name: str) -> Latest[tuple[PlacedInterface, ...]]:
-    """Return a topology's cache of interfaces with ACLs, so an ACL edit need not scan all nodes."""
+    """Return the cache that lists a topology's interfaces with ACLs.
+
+    The cache avoids a scan of all nodes whenever an ACL is edited.
+    """
     return Latest(_find_representatives)
 
 

@@ -85,7 +85,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
         details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
         return f"rule {rule.position + 1}{other_acl} ({details})"
 
-    # If too many rules shadow this rule to list them all, prefer the rules with the opposite action.
+    # The message names only a few earlier rules, so prefer those that contradict the shadowed rule.
     named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
     names = [name_of(rule) for rule in named]
     if len(hidden.hidden_by) > len(named):
@@ -117,7 +117,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
 
 
 def _describe_conflict(action: str, *, is_total: bool) -> str:
-    """Return a sentence that says that earlier rules block what a rule allows, or vice versa."""
+    """Return a sentence that explains how earlier ACL rules contradict a rule's action."""
     if action == "allow":
         if is_total:
             return "Earlier rules block all packets that this rule is meant to allow"

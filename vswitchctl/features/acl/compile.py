@@ -1,4 +1,7 @@
-"""Attach compiled ACLs to ports and bridges. Editing a rule usually leaves the ports unchanged."""
+"""Attach compiled ACLs to ports and bridges.
+
+A port refers to its rules by an ID, so editing a rule usually does not change the port's settings.
+"""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ FAMILIES = {"icmp": (4,), "icmpv6": (6,)}
 
 
 CachedRule = tuple[tuple[object, ...], AclRule]
-"""A cache entry holds the compiler's inputs for one ACL rule, followed by the compiled rule."""
+"""A cache entry for one ACL rule, as a pair (compiler inputs, compiled rule)."""
 
 
 class _CachedSet(NamedTuple):
@@ -68,10 +68,10 @@ class AclSets:
     def __call__(
         self, topology: Topology, numbers: Mapping[Names, int], places: Places = NO_PLACES
     ) -> tuple[AclSet, ...]:
-        """Compile each list of ACLs into one rule set, and return the sets in the order of the lists.
+        """Compile each list of ACLs, such as [web, ssh], into one rule set.
 
-        `numbers` maps each list of ACL names to the ID of its rule set. `places` holds the sequence numbers
-        of the rules. Both arguments must belong to `topology`.
+        `numbers` maps each list to the ID of its rule set, and determines the order of the result. `places`
+        holds the sequence numbers of the rules. Both arguments must have been computed for `topology`.
         """
         layout = topology.name, topology.nodes, topology.networks
         layout_changed = not same(self._layout, layout)

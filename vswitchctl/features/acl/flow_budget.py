@@ -46,10 +46,10 @@ class AclCost:
 def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     """Return the number of OpenFlow flows that an ACL rule needs.
 
-    With a conjunctive match, m addresses and n ports need m + n flows instead of m times n. One more flow
-    applies the verdict. If the rule logs, each verdict needs three flows.
+    A rule with m addresses and n ports uses a conjunctive match. It needs m + n flows to match, and one flow
+    to allow or deny the packet. If logging is enabled, each allow or deny flow becomes three flows.
 
-    `peer_families` counts the rule's addresses by IP version. MAC addresses are counted under the key 0.
+    `peer_families` counts the rule's addresses by IP version. The key 0 counts the MAC addresses.
     """
     verdicts = 3 if rule.logs_opening else 1
     flows, conjunctive = 0, False
@@ -113,7 +113,7 @@ def _measure_acls(topology: Topology) -> Usage:
     """
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
     if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
-        return Usage()  # The total is within the flow limit even if every ACL has the maximum size.
+        return Usage()  # Skip the count, because so few ACLs cannot exceed the flow limit.
     attached, hosts = wires(topology).attached, placement(topology)
     uses = {(attached[interface.network].get(end, ""), interface.acls) for end, interface in filtered.items()}
     costs = {cost.name: cost.flows for cost in acl_costs(topology)}

@@ -20,7 +20,7 @@ from vswitchctl.model.topology import Topology
 
 BASE_STEPS: Final = 200_000
 STEPS_PER_RULE: Final = 50
-"""Each ACL rule adds this many steps to the work limit of the search for shadowed rules."""
+"""The search for shadowed ACL rules may take this many steps per rule, in addition to BASE_STEPS."""
 
 
 class RuleId(NamedTuple):
@@ -110,9 +110,10 @@ class _Search:
     def _covering_rules(
         self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, addresses: Ranges
     ) -> set[RuleId] | None:
-        """Return the earlier rules that shadow the given rule for traffic to or from `addresses`.
+        """Return the earlier ACL rules that together match all of a rule's traffic.
 
-        Return None if some of that traffic reaches the given rule.
+        Only traffic to or from `addresses` is considered. Return None if the earlier rules leave any of that
+        traffic unmatched.
         """
         rule, peers = self._acls[rule_id.acl][rule_id.position], self._peers[version]
         remaining = [(addresses, services(rule))] if addresses else []
@@ -128,8 +129,8 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # As a shortcut, test a packet with the highest address and port that the rule matches.
-            # A rule is not shadowed if its address or port range extends beyond all earlier rules.
+            # To finish early, also test a packet with the rule's highest address and highest port.
+            # One packet that no earlier rule matches proves that the rule is not shadowed.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None
@@ -155,7 +156,7 @@ class _Search:
                 self._indexes[key] = _AclIndex(self._acls[acl], rule.direction, version, self._peers[version])
             index = self._indexes[key]
             candidates = (1 << (rule_id.position if acl == rule_id.acl else len(self._acls[acl]))) - 1
-            # The switch matches stateless rules first, so a stateful rule cannot hide a stateless rule.
+            # Only stateless rules can shadow a stateless rule, because the switch evaluates them first.
             matching = index.matching(
                 address, service, candidates if rule.stateful else candidates & index.stateless
             )

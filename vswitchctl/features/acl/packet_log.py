@@ -41,10 +41,10 @@ class _LoggingRule:
 
 
 class _TokenBucket:
-    """A token bucket that limits the rate of log lines, like the committed bucket of RFC 2697.
+    """A token bucket (RFC 2697) that limits the rate of log lines.
 
-    The bucket holds enough tokens for one second. `left_out` counts the lines that were suppressed since the
-    last written line.
+    The burst size is one second's worth of lines. `left_out` counts the lines that were suppressed since the
+    last line was written.
     """
 
     def __init__(self, now: float) -> None:

@@ -23,19 +23,19 @@ Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
 
 FRAGMENT: Final = 1 << 16
-"""Adding this offset to a port or ICMP type distinguishes fragmented packets from whole packets."""
+"""This offset is added to a port number or an ICMP type to represent a fragmented packet."""
 
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
 SYMBOLS: Final = 1 << 128
-"""Integers above this value are placeholders for interfaces whose IP address is not declared."""
+"""Numbers above this value are too large to be IP addresses, and stand for unknown addresses."""
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""Stop resolving the sources and destinations of ACL rules after this many addresses.
+"""The search for shadowed ACL rules reads about this many IP addresses at most.
 
-The remaining sources and destinations are compared only by name.
+After that, the search compares groups and networks by name, without looking up their addresses.
 """
 
 _first, _last = itemgetter(0), itemgetter(1)
@@ -53,7 +53,11 @@ def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
 
 
 def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
-    """Return the intersection of `ranges` and `cover`, the rest of `ranges`, and the work in steps."""
+    """Split `ranges` into the parts inside `cover` and the parts outside `cover`.
+
+    Return (inside, outside, steps). `steps` estimates the cost of the call, so that the caller can limit its
+    run time.
+    """
     if ranges is cover or cover is ALL_PEERS:
         return ranges, (), 1
     start = bisect_left(ranges, cover[0][0], key=_last)
@@ -70,7 +74,7 @@ def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
             position = high + 1
         if position <= last:
             outside.append((position, last))
-    # Copying a range is much cheaper than splitting it, so 100 copied ranges count as one step.
+    # Estimate the cost of this call. Copying 100 ranges costs about as much as splitting one.
     steps = 1 + len(inside) + len(outside) + len(ranges) // 100
     return tuple(inside), (*ranges[:start], *outside, *ranges[stop:]), steps
 
@@ -94,17 +98,18 @@ def _services(
     values = spans(ports if icmp_type is None else (icmp_type,))
     if not values:
         return ((base, base + SERVICES_PER_PROTOCOL - 1),)
-    # Only conntrack knows the port or the ICMP type of a fragmented packet: see openflow_apps/acl/app.py.
+    # Only stateful rules can match a fragmented packet by port or ICMP type.
+    # Reading the port of a fragment requires conntrack (see openflow_apps/acl/app.py).
     offsets = (base, base + FRAGMENT) if stateful else (base,)
     return merge((offset + first, offset + last) for offset in offsets for first, last in values)
 
 
 class PeerAddresses:
-    """The IPv4 or IPv6 addresses of all sources and destinations ("peers") in a topology's ACLs.
+    """Maps each source and destination in a topology's ACL rules to its IPv4 or IPv6 addresses.
 
-    The topology file does not state the IP address of every interface. Some interfaces are matched only by
-    MAC address, and the daemon chooses the address for `ip: auto`. Each unknown address is represented by a
-    placeholder ("symbol"), which is an integer above all real addresses.
+    Some addresses are unknown, for example if an interface has `ip: auto` or only a MAC address. Each unknown
+    address gets a placeholder number that is larger than any real address. The code calls a placeholder a
+    "symbol", and a source or destination a "peer".
     """
 
     def __init__(self, topology: Topology, version: int) -> None:
@@ -117,10 +122,13 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """`_by_size[size][first_address]` lists the ACL sources and destinations with that IP prefix."""
+        """Maps each IP prefix to the IDs of the ACL sources and destinations that list the prefix.
+
+        The outer key is the number of addresses in the prefix. The inner key is its first address.
+        """
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
-        """The work spent on address lookups, which the caller counts against its limit and resets."""
+        """The estimated cost of the address lookups since the caller last reset this counter."""
         for rules in topology.acls.values():
             for rule in rules:
                 if rule.peer not in self._numbers:
@@ -130,18 +138,18 @@ class PeerAddresses:
         return self._numbers[peer]
 
     def matched(self, peer_number: int) -> Ranges:
-        """Return the address ranges that an ACL rule's source or destination is certain to include.
+        """Return the address ranges of an ACL rule's source or destination.
 
-        An interface with an unknown address appears as a placeholder.
+        If an interface's IP address is unknown, the ranges contain a placeholder number instead.
         """
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return one or two representations of an ACL source or destination as address ranges.
+        """Return the address ranges of an ACL source or destination, in up to two variants.
 
-        The first uses placeholders for unknown addresses. The second replaces placeholders with the subnets
-        in which the addresses must lie. To shadow a rule, earlier rules need to cover only one
-        representation.
+        The variants differ for an interface whose IP address is unknown. The first variant has a placeholder
+        number for the interface, and the second has the interface's whole subnet. A rule is shadowed if
+        earlier rules cover either variant.
         """
         return self._alternatives[peer_number]
 
@@ -172,10 +180,10 @@ class PeerAddresses:
             self._by_size[last - first + 1].setdefault(first, []).append(number)
 
     def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-        """Yield (prefix, enclosing range) pairs for the source or destination of an ACL rule.
+        """Yield a pair of address ranges for each entry in an ACL rule's source or destination.
 
-        An unknown address appears as a placeholder, which is paired with its subnet if the subnet is known.
-        Every other entry is paired with itself.
+        A known IP prefix gives (prefix, prefix). An unknown address gives (placeholder, subnet), or
+        (placeholder, placeholder) if its subnet is unknown too.
         """
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
@@ -200,10 +208,9 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Return a (placeholder, subnet) pair for each subnet of a network.
+        """Return the subnets in which a libvirt VM may get its address, as (symbol, subnet) pairs.
 
-        The placeholder `symbol` represents the unknown addresses of VMs that join the network through
-        libvirt.
+        `symbol` is a placeholder number for the VM's address, which is not known in advance.
         """
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]

@@ -37,7 +37,7 @@ _ASYMMETRIC_PATH_REMEDY = (
     "if the other direction of the connection takes a different path, allow the traffic with rules that "
     "have 'stateful: false'"
 )
-"""Conntrack considers a connection invalid if it sees the packets of only one direction."""
+"""The advice for asymmetric routing, in which conntrack sees only one direction of a connection."""
 _REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
 _REJECTS = re.compile(
     rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
@@ -113,8 +113,8 @@ def _explain_drop(drop: Drop) -> Decision:
     path = walk.way_to(last)
     number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
     step = walk.steps[number]
-    # Look for reject actions only in the conntrack commit tables.
-    # A packet-in action in an ACL rule table only logs the packet.
+    # To detect a rejected packet, look for a packet-in action in the conntrack commit tables.
+    # Ignore the ACL rule tables, because their packet-in actions only log the packet.
     actions = [
         action
         for index in path

@@ -24,13 +24,14 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Bond, device_name
 
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
-"""This table gives the MAC ageing time of a bond's bridge in seconds, for each bond mode.
+"""The MAC ageing time of a bond's bridge for each bond mode, in seconds.
 
-After a failover, Open vSwitch announces only the MAC addresses that have not aged out.
+A long time is usually better. After a failover, Open vSwitch announces only the MAC addresses that it still
+remembers.
 
-The mode balance-slb needs a short time. This mode drops an inbound frame as a duplicate if its source MAC
-address was learned locally, unless the frame is a gratuitous ARP. After a VM migrates to another host, its
-frames may therefore be dropped until its MAC address ages out.
+The mode balance-slb needs a short time because of VM migration. In this mode, Open vSwitch drops inbound
+frames from MAC addresses that it has learned locally, except gratuitous ARP. The old host may therefore drop
+a migrated VM's frames until the VM's MAC address ages out.
 """
 
 
@@ -43,10 +44,10 @@ def add_bond(
     node: Owner,
     link: Owner,
 ) -> None:
-    """Add the bridge of a bond, the bond port and the two patch ports to the desired state.
+    """Add a bond to the desired state, together with its own bridge and a pair of patch ports.
 
     `node` and `link` identify the uplink and its link in the topology file. `members` lists the NICs to bond.
-    The caller omits NICs that the host itself uses, so that the uplink works with the remaining NICs.
+    If the host itself uses a NIC, the caller must leave that NIC out, and the bond runs without it.
     """
     mode = bond.mode
     peer = PortKey(ports.bridge, device_name(node.topology, ports.patch.bridge, node.entity))

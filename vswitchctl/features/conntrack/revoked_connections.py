@@ -1,10 +1,12 @@
-"""End the tracked connections that the ACLs or NAT rules no longer allow after a topology change.
+"""End the open connections that the ACLs or NAT rules no longer allow after a topology change.
 
-The switch ends a newly denied connection when the client sends its next packet (`openflow_apps/acl/`). A TCP
-client always sends acknowledgements, but a UDP client may never send again. This module therefore finds the
-denied UDP connections, and sets a bit in their ct_mark that blocks them.
+The switch checks a connection against the new ACLs only when the client sends a packet
+(`openflow_apps/acl/`). That is enough for TCP, because the client sends acknowledgements. A UDP client,
+however, can keep receiving without sending. This module therefore blocks denied UDP connections by setting a
+bit in their ct_mark.
 
-Connections with an outdated NAT translation are deleted (see `features/nat/outdated_connections.py`).
+The module also deletes connections whose NAT translation is outdated (see
+`features/nat/outdated_connections.py`).
 """
 
 from __future__ import annotations
@@ -76,9 +78,10 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
 
 
 def _peer_sections(topology: Topology) -> tuple[object, ...]:
-    """Return the groups, networks and nodes, which determine the addresses that ACL rules match.
+    """Return the sections of a topology that define the addresses used in ACL rules.
 
-    Comparing two results is fast, because Python skips tuple elements that are the same object.
+    The caller compares these tuples to detect changes. The comparison is fast, because an unchanged section
+    is still the same Python object.
     """
     return topology.groups, topology.networks, topology.nodes
 
@@ -111,9 +114,9 @@ def find_revoked_connections(
 
 
 def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
-    """Check whether any rule of these ACLs refers to an interface that has no IP address.
+    """Check whether any ACL rule matches an interface by MAC address because it has no IP address.
 
-    Such a rule matches on a MAC address, so the rule cannot be evaluated against conntrack entries.
+    Conntrack entries contain no MAC addresses, so they cannot be checked against that kind of rule.
     """
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
         interfaces = map(topology.interface, peer_ends(topology, rule.peer))
@@ -218,9 +221,10 @@ def _has_joining_peers(topology: Topology) -> bool:
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return the version of each topology that a reconcile pass has applied and verified.
+    """Return a version for each topology that the reconcile pass has applied successfully.
 
-    A version is the topology's generation number, together with the VM NICs that libvirt has attached.
+    The version is a pair (generation number, attached VM NICs). It changes when the topology is edited, and
+    when a VM joins or leaves a network.
     """
     return {
         name: (outcome.generation, outcome.members)

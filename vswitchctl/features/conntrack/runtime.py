@@ -1,4 +1,4 @@
-"""Create the workers that end denied connections, limit conntrack zones and allow small IP fragments."""
+"""Create the background workers for connection tracking."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ restores the flows.
 
 
 class SmallFragments(Worker, Watcher):
-    """A thread-safe worker that keeps the minimum IP fragment size low while conntrack zones are in use."""
+    """A thread-safe worker that configures userspace conntrack to accept small IP fragments."""
 
     def __init__(self, loop: LoopHandle, appctl: Callable[..., str]) -> None:
         super().__init__("small fragments", self._look)
@@ -35,7 +35,7 @@ class SmallFragments(Worker, Watcher):
         self._was_needed = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker after a full update of a bridge's flows, or when conntrack is first used."""
+        """Wake the worker when a topology starts to use conntrack, or after a full update of the flows."""
         was_needed, self._was_needed = self._was_needed, self._is_needed(after)
         if self._was_needed and (pass_changes.flows or not was_needed):
             self.wake()
@@ -55,7 +55,7 @@ class SmallFragments(Worker, Watcher):
             return None
         try:
             allow_small_fragments(self._appctl)
-        except UserError as error:  # The userspace datapath exists only while it has at least one bridge.
+        except UserError as error:  # The datapath is missing if its first bridge does not exist yet.
             log_context = {"bridge": bridge_by_datapath(last_pass.desired.ovs.bridges)["netdev"]}
             LOG.debug(
                 "cannot lower the minimum IP fragment size of the userspace datapath: %s",

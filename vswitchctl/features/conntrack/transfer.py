@@ -70,7 +70,7 @@ def _unreadable_reply_error(host: str, reason: str) -> Unreachable:
 
 
 class ConnectionSender:
-    """Sends this host's conntrack entries to other hosts, in full or as changes. The class is thread-safe."""
+    """Sends the conntrack entries of migrating VMs to their new hosts. The class is thread-safe."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, appctl: Unixctl) -> None:
         self._read = read

@@ -84,7 +84,7 @@ def connection_view(user: ZoneUser, entry: Connection) -> ConnectionView:
 
 
 InterfaceConnection = tuple[str, ZoneUser, Connection]
-"""This tuple contains a datapath type, an interface and one connection of that interface."""
+"""A tracked connection and its owner, as (datapath type, interface, connection)."""
 
 
 class ConnectionService:

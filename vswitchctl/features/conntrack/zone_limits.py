@@ -40,9 +40,10 @@ TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
 """A tenant may use half of the conntrack table, and a single interface may use an eighth."""
 
 BASE_WEIGHT = 256
-"""Free conntrack entries are divided among interfaces in proportion to their connection counts.
+"""This number is added to each interface's connection count when conntrack limits are calculated.
 
-This constant is added to every count, so that idle interfaces also get some entries.
+Spare conntrack entries are shared in proportion to these counts. Without the addition, an idle interface
+would get no spare entries.
 """
 
 UPDATE_INTERVAL = 10.0
@@ -128,7 +129,7 @@ class ZoneLimiter(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the reconcile pass has changed anything."""
-        # Force an update of the conntrack limits after any switch change except an edit of ACL rules.
+        # Update the conntrack limits now if the switch has changed. ACL rule edits do not count.
         if pass_changes.changes or pass_changes.flows:
             self._due = 0.0
         if after.changes:

@@ -21,7 +21,10 @@ from vswitchctl.topology.similar_names import suggest_name
 
 @dataclass(frozen=True)
 class ZoneUser:
-    """An interface with connections in a conntrack zone. For a NAT zone, `router` names the router."""
+    """An interface and a conntrack zone that holds its connections.
+
+    If the zone belongs to a NAT router, `router` is the name of that router.
+    """
 
     stored: Stored
     end: str
@@ -68,7 +71,7 @@ class TranslatingRouter:
     users: Mapping[str, ZoneUser]
 
     def user(self, connection: Connection) -> ZoneUser | None:
-        """Return the inside interface of a NAT connection, or None if the interface is not in `users`."""
+        """Return the interface on the private side of a NAT connection, or None if it is not in `users`."""
         inner = connection.reply.source if "dst" in connection.translated else connection.original.source
         return self.users.get(inner)
 
@@ -80,10 +83,10 @@ Translates = Callable[[str, str], bool]
 def translating_routers(
     names: HostNames, query: ConnectionQuery, translates: Translates
 ) -> dict[int, TranslatingRouter]:
-    """Return the NAT routers of the interfaces that match a query, keyed by conntrack zone.
+    """Return the NAT routers that serve the queried interfaces, keyed by conntrack zone.
 
-    A standby host omits the interfaces for which it holds only replicas of the active gateway's connections.
-    Raise NotFound if the query names an unknown topology.
+    A standby gateway host holds copies of the active host's connections. An interface is skipped if this host
+    has only copies of its connections. Raise NotFound if the query names an unknown topology.
     """
     routers = {}
     for stored in _selected_topologies(names, query):

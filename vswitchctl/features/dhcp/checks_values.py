@@ -32,9 +32,9 @@ _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
 """The DHCP header fields `file` and `sname` hold this many characters (RFC 2131 section 2)."""
 
 _SHORT_NAME_LENGTH: Final = 8
-"""Validation fails if a DHCP reply has no room for a host name of this length.
+"""A DHCP reply must have room for a host name of at least this many characters.
 
-If only longer host names do not fit, validation gives a warning, so that users can still add nodes.
+A longer host name that does not fit causes only a warning. An error would stop users from adding the node.
 """
 
 _FEWER_ROUTES_REMEDY: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"

@@ -87,7 +87,7 @@ def _add_devices(builder: WiringBuilder, places: Sequence[ServicePlace]) -> None
     topology = builder.topology
     for network, bridge, namespace in places:
         owner = Owner(topology.name, f"networks/{network}")
-        link = Owner(topology.name, f"networks/{network}/{bridge}")  # This ID is unique for each veth pair.
+        link = Owner(topology.name, f"networks/{network}/{bridge}")  # Each veth pair needs its own ID.
         addresses = frozenset(map(str, service_addresses(topology, network)))
         mtu, mac = builder.mtus[network], topology.service_mac(network)
         inside = VethEnd(

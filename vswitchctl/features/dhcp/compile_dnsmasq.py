@@ -90,7 +90,8 @@ class _DnsmasqFiles:
             network_name: domain_of(network_name, topology.networks[network_name])
             for network_name in together
         }
-        # Skip IPv6 subnets larger than /64, which older releases accepted but which stop dnsmasq starting.
+        # Skip IPv6 prefixes shorter than /64, because dnsmasq would fail to start.
+        # Topologies from older releases may still contain prefixes shorter than /64.
         addresses = [
             address
             for address in service_addresses(topology, name)

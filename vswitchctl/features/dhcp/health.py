@@ -23,7 +23,10 @@ REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 """The health check waits this many seconds for a reply, which is long enough for a restart of dnsmasq."""
 
 IPV6_START_TIMEOUT: Final = scaled(4.0)
-"""A new IPv6 address is unusable until duplicate address detection ends, which takes up to two seconds."""
+"""The seconds to wait for a new IPv6 address to become usable.
+
+Duplicate address detection takes up to two seconds.
+"""
 
 
 def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthView]:
@@ -34,7 +37,7 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
     ports_by_network: dict[Owner, list[PortKey]] = defaultdict(list)
     addresses: dict[str, str] = {}
     for port in desired.ovs.ports:
-        service = desired.services.get(port.name)  # The port and the namespace have the same name.
+        service = desired.services.get(port.name)  # Each dnsmasq is stored under its port's name.
         if service is not None and (address := _service_address(desired, service.owner, port)):
             ports_by_network[service.owner].append(port)
             addresses[port.name] = address

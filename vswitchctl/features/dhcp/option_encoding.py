@@ -24,7 +24,10 @@ MAX_OPTION_BYTES: Final = 255
 """A DHCP option holds at most this many bytes, because dnsmasq does not split long options (RFC 3396)."""
 
 MAX_VALUE_CHARACTERS: Final = 960
-"""The longest option value that fits in a 1,024-character dnsmasq line beside its tags and name."""
+"""The maximum length of a DHCP option value in dnsmasq's options file.
+
+A line is limited to 1,024 characters, and must also hold the option's name and tags.
+"""
 
 _PROTOCOL_OPTIONS: Final = frozenset((*range(50, 58), 61, 80, CLIENT_FQDN, 82, 118))
 _SINGLE_ADDRESSES: Final = frozenset((NETMASK, 16, BROADCAST, 32))
@@ -130,8 +133,11 @@ def _encode_addresses(number: int, items: Sequence[str]) -> Encoded:
 
 
 def _encode_text(value: str) -> Encoded:
-    """Quote the text, so that dnsmasq does not guess its type. dnsmasq may append a zero byte to a text."""
-    # dnsmasq treats 's' and 'i' as size suffixes of a number, and removes them even inside quotes.
+    """Encode a text option in quotes, so that dnsmasq does not read it as a number or an address.
+
+    The returned size includes the terminating zero byte that dnsmasq may add.
+    """
+    # Reject the values 's' and 'i'. dnsmasq strips them as integer size suffixes, even in quotes.
     if value in ("s", "i"):
         raise UnservableOption(f"would be empty with the value '{value}'", "write a longer text")
     return Encoded(f'"{value}"', min(len(value) + 1, MAX_OPTION_BYTES))

@@ -32,9 +32,10 @@ _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME,
 
 
 class Reply(NamedTuple):
-    """The DHCP options for a client, keyed by option number and sorted from smallest to largest.
+    """The DHCP options for one client, keyed by option number.
 
-    dnsmasq processes its options file in reverse order, so it packs the largest option into the reply first.
+    The options are sorted by size, with the largest last. dnsmasq reads the list backwards, so it places the
+    largest option while the reply still has the most room.
     """
 
     options: Mapping[int, Encoded]
@@ -65,8 +66,8 @@ class NetworkReplies:
     ) -> Reply:
         """Return the DHCP options for a client in a subnet.
 
-        `reached` lists networks that need no route, because the client reaches them through another
-        interface.
+        `reached` lists the networks that the client already reaches through its other interfaces. The options
+        contain no routes to these networks.
         """
         options = {
             option.ROUTER: Encoded(str(self.routers[subnet] or ""), 4),
@@ -87,11 +88,11 @@ class NetworkReplies:
         return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
 
     def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
-        """Return the routed networks that a multi-homed node reaches without using the interface `end`.
+        """Return the routed networks that a node already reaches through interfaces other than `end`.
 
-        DHCP must not give `end` routes to these networks. Otherwise, the node would send replies through
-        `end` with another interface's source address, and port security would drop them. The result is empty
-        if `end` has a default route.
+        The DHCP reply for `end` must omit the routes to these networks. With those routes, the node could
+        receive a request on one interface and reply on another. Port security would drop the reply because of
+        its source address. The result is empty if `end` has a default route.
         """
         if self._router is None or has_default_route(self._network, client):
             return frozenset()
@@ -158,7 +159,7 @@ class NetworkReplies:
     ) -> Iterator[tuple[IPv4Network, str]]:
         declared = self._declared_routes
         if wants_default:
-            # A client that receives static routes ignores the router option (RFC 3442).
+            # Include the default route: a client with static routes ignores DHCP option 3 (RFC 3442).
             if routers and not (declared and declared[0][0] == _DEFAULT):
                 yield _DEFAULT, routers.partition(",")[0]
             yield from declared

@@ -123,10 +123,10 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
 
 
 def check_implied_lans(subject: Subject) -> Iterator[Issue]:
-    """Warn if uplinks are assumed to share a LAN only because their VLAN tags are equal.
+    """Warn if uplinks without a `lan` key may divert traffic away from tunnels.
 
-    The warning applies only if tunnels also connect the hosts. Traffic then uses the assumed LAN instead of
-    the tunnels, and is lost if the uplinks are really on different LANs.
+    vswitchctl assumes that uplinks with equal VLAN tags are on the same physical LAN, and prefers that LAN to
+    tunnels. If the uplinks are really on different LANs, the traffic between their hosts is lost.
     """
     wires, nodes = subject.wires, subject.topology.nodes
     connected_switches = components((a, b) for a, b, _ in wires.trunks)

@@ -30,7 +30,8 @@ def _vlan_responders(
 ) -> dict[str, VlanResponder]:
     """Return the VLANs in which each local uplink must reply to connectivity probes.
 
-    A VLAN is included if a second uplink carries its network on the same physical LAN.
+    Probes come from other uplinks on the same physical LAN. A VLAN is therefore skipped if no other uplink on
+    that LAN carries the same network.
     """
     responders = {}
     for name in uplinks.keys() & local.nodes.keys():

@@ -67,9 +67,9 @@ def active_addresses(
     nats: Mapping[str, Sequence[SwitchNat]],
     received: ReceivedHeartbeats,
 ) -> frozenset[AnsweredGateway]:
-    """Return the gateway addresses and outside NAT addresses that are active on this host.
+    """Return the gateway addresses and external NAT addresses that this host currently serves.
 
-    The daemon announces each new entry on the physical LAN.
+    When an address first appears in the result, the daemon announces it on the physical LAN.
     """
     return frozenset(
         entry

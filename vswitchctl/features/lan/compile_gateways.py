@@ -58,7 +58,7 @@ class _GatewayLocation:
 
 
 class LanPlan:
-    """Determines which uplinks of the given bridges need a gateway or a port for failover heartbeats."""
+    """Determines which uplinks need a gateway, and which uplinks send heartbeats for gateway failover."""
 
     def __init__(
         self,
@@ -92,9 +92,10 @@ class LanPlan:
         }
 
     def amend_memberships(self, memberships: Memberships) -> None:
-        """Add the settings for gateway failover to the VLAN memberships of the ports.
+        """Update the VLAN settings of the ports for gateway failover.
 
-        Flag each uplink VLAN that has a gateway, and add each heartbeat port to the VLAN for its heartbeats.
+        On each uplink, set the `gateway` flag of the VLANs that have a gateway. Add each heartbeat port to
+        the VLAN in which it sends heartbeats.
         """
         gateway_tags = defaultdict[tuple[str, str], set[int]](set)
         for place in self._places:

@@ -61,10 +61,10 @@ def mark(topology: str, uplink: str) -> int:
 def _failover_order(
     topology: Topology, network: str, uplinks: Collection[str], watched: Mapping[str, str]
 ) -> tuple[str, ...]:
-    """Return the uplinks on which a network's gateway can become active, in failover order.
+    """Return the uplinks that can serve a network's gateway, in failover order.
 
-    All networks prefer the same few hosts, but each network sorts these hosts differently to spread the load.
-    All chosen uplinks receive each other's heartbeats.
+    The chosen uplinks must be able to receive each other's heartbeats. As far as possible, all networks use
+    the same uplinks. The order differs for each network, which spreads the active gateways across the hosts.
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)

@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Candidate(NamedTuple):
-    """A host and uplink that can take over a gateway. `mark` is the sender ID in their heartbeats."""
+    """A host's uplink that can take over a gateway. `mark` is the ID that it sends in heartbeats."""
 
     host: str
     uplink: str

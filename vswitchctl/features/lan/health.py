@@ -47,10 +47,10 @@ def _judge_unbonded_uplink(
 
 
 def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
-    """Detect loops in physical LANs and duplicate MAC addresses.
+    """Detect loops in physical LANs, and detect duplicate MAC addresses.
 
-    One detector handles both faults, because a loop looks like a duplicate MAC address until a probe confirms
-    the loop.
+    Both faults have the same symptom: a local MAC address appears on an uplink. A probe frame tells them
+    apart.
     """
     names, macs = sources.read_names(), sources.mac_table.macs
     learned, refused = macs(MacQuery(kind="learned")), macs(MacQuery(kind="refused"))

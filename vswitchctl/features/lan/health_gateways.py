@@ -44,7 +44,7 @@ class GatewayObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
-        # A topology change may have repaired a lost failover peer, so wait again for its heartbeats.
+        # After a topology change, forget which peers were missing, because they may be reachable now.
         if generations != self._generations:
             self._generations, self._missing = generations, frozenset()
         gateways = list(self._gateways(snapshot))
@@ -134,9 +134,9 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
 ) -> HealthView:
-    """Return the health of a gateway, which is degraded if a failover peer is lost.
+    """Return the health of a gateway. The gateway is degraded if one of its failover hosts is down.
 
-    `stopped` contains the heartbeat IDs of the peers whose daemon is not running. The caller must first check
+    `stopped` contains the heartbeat IDs of the hosts whose daemon is not running. The caller must first check
     that the gateway's bridges have OpenFlow sessions.
     """
     view, own = _view(topology, gateway), gateway.own
@@ -177,7 +177,7 @@ def judge_gateway(
             )
         )
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
-    # If any peer's heartbeats arrive, the local uplink works and cannot be the cause of the fault.
+    # Suspect the local uplink only if the heartbeats of all peers are missing.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
     causes = [
         cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)

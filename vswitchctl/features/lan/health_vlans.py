@@ -41,8 +41,8 @@ Before the retry, this host asks the probed hosts whether their switches are rea
 def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
     """Choose the peer hosts that this host probes in each VLAN.
 
-    The peers are the hosts that follow this host in alphabetical order. An uplink that is reported as down is
-    skipped, because its fault is already known.
+    Each host probes the next few hosts in alphabetical order. Uplinks that are already known to be down are
+    skipped.
     """
     if not stored.topology.hosts or not any(uplink.place == host for uplink in layout.uplinks.values()):
         return []

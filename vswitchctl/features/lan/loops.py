@@ -77,9 +77,10 @@ def suspects(found: Iterable[DuplicateMac], intent: Intent) -> frozenset[UplinkN
 
 
 def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[LanLoop]:
-    """Yield a loop for each uplink through which this host's loop probe has recently returned.
+    """Yield a `LanLoop` for each uplink that has recently received this host's own probe frame.
 
-    `views` are the learned MAC table entries, which include the source addresses of the probes.
+    `views` holds the learned MAC table entries. A probe has come back if its source MAC address was learned
+    on an uplink.
     """
     for view in views:
         place = _uplink_network_of(view, intent)

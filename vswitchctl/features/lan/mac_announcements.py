@@ -29,7 +29,7 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.graph.paths import LinkIndex, entries, wires
 
 NO_WIRES = LinkIndex({}, (), (), {}, {}, frozenset())
-"""This empty link index skips the path computation for topologies without a shared physical LAN."""
+"""An empty `LinkIndex`, used to save time if a topology's hosts share no physical LAN."""
 
 
 class LanEntry(NamedTuple):
@@ -57,9 +57,9 @@ class LanEntries:
                 yield from (LanEntry(network, switch, uplink) for uplink in uplinks)
 
     def is_of(self, stored: Stored) -> bool:
-        """Check whether the computed uplinks are still valid for the given version of the topology.
+        """Check whether this cached object is still valid for the topology `stored`.
 
-        They are valid if the nodes, links, networks and link failures are unchanged.
+        The object is valid if the nodes, links, networks and link failures are unchanged.
         """
         before, now = (
             (version.topology.nodes, version.topology.links, version.topology.networks)
@@ -91,7 +91,7 @@ TopologyEntry = tuple[str, LanEntry]
 
 
 class MovedLanEntries(AnnouncementSource[TopologyEntry]):
-    """Finds the virtual switches that have changed uplinks, to announce their VMs' MAC addresses."""
+    """Announces the MAC addresses of VMs when their virtual switch starts to use a different uplink."""
 
     name = "announcements to physical LANs"
 

@@ -1,8 +1,7 @@
 """Ask other hosts whether their switches are ready to reply to VLAN probes.
 
-A host can reply only if its vswitchctl release supports VLAN probes and it has applied the topology. The
-host's version number in the database is not enough, because releases with and without VLAN probes have the
-same number.
+A host is ready if its vswitchctl supports VLAN probes and has applied the topology. Support was added without
+a change of the version number, so this module must query each host's API.
 """
 
 from __future__ import annotations
@@ -30,19 +29,20 @@ _PARTS: Final = PeerRequest(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
-    """The readiness of another host for VLAN probes.
+    """The facts that determine whether another host can reply to VLAN probes.
 
-    `is_older` is true if the host's release does not support VLAN probes. `parts` maps the name of each
-    topology to its state on that host.
+    `is_older` is true if the host's vswitchctl is too old to support the probes. `parts` maps the name of
+    each topology to its state on that host.
     """
 
     is_older: bool = False
     parts: Mapping[str, PartView] = field(default_factory=dict)
 
     def has_applied(self, stored: Stored) -> bool:
-        """Check that the peer host has installed the topology's flows.
+        """Check whether the peer host has installed the topology's flows.
 
-        The status 'pending' also counts, because it means that the flows exist and only a device is missing.
+        A host with the status 'pending' passes the check. It has installed the flows, and is only waiting for
+        a network device.
         """
         part = self.parts.get(stored.topology.name)
         return part is not None and (part.generation >= stored.generation or part.status is Status.PENDING)

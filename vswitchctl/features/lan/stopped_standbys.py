@@ -65,10 +65,10 @@ def _received_heartbeat_ids(one: Pass) -> frozenset[int]:
 def find_stopped_standbys(
     topology: Topology, host: str, heard: Collection[int], answers: Callable[[str], bool]
 ) -> Iterator[int]:
-    """Yield the heartbeat IDs of the hosts that should take over a gateway but have no running daemon.
+    """Yield the heartbeat IDs of standby hosts that cannot take over because their daemon is stopped.
 
-    Only the hosts that precede `host` in the failover order are checked. The first host in the order needs no
-    daemon, because its switch already serves the gateway.
+    Only hosts with a higher failover priority than `host` are checked. The host with the highest priority is
+    never reported, because its switch keeps serving the gateway without the daemon.
     """
     places, daemon_replies = placement(topology), dict[str, bool]()
     for order in lan_gateways(topology, wires(topology)).orders.values():

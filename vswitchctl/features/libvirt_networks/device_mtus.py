@@ -24,15 +24,15 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLE_INTERVAL = 0.05
-"""MTUs are checked this many seconds after a reconcile pass, to avoid slowing a new NIC's setup."""
+"""The delay in seconds between a reconcile pass and the MTU check, so new NICs are set up first."""
 
 
 class DeviceMtus(Worker, Watcher):
     """Corrects the MTUs of bridges and TAP devices after each reconcile pass, in a separate thread.
 
-    If a TAP device is not in a libvirt network that vswitchctl defined, its MTU is never set below the
-    original value, because the VM may depend on that value. The device gets its original MTU back when
-    vswitchctl releases it.
+    Some TAP devices do not belong to a libvirt network that vswitchctl created. Their VMs may rely on the
+    original MTU, so the worker never goes below that value. The worker restores the original MTU when
+    vswitchctl stops managing the device.
     """
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:

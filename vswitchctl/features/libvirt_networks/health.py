@@ -34,7 +34,7 @@ _ANY_MAC: Final = "52:54:00:00:00:00"
 
 
 class RangeObserver:
-    """Reports IP address ranges that are full, using only the stored topologies."""
+    """Reports networks that have run out of IP addresses. The check reads only stored topologies."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, _: list(judge_ranges(stored)))
@@ -44,7 +44,7 @@ class RangeObserver:
 
 
 def judge_ranges(stored: Stored) -> Iterator[HealthView]:
-    """Yield the health of the address range of each network that VMs can join through libvirt."""
+    """Yield a health result for each libvirt network, which says whether it has free IP addresses."""
     topology = stored.topology
     networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
     if not networks:
@@ -62,7 +62,7 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
             HealthView, kind="address-range", name=name, topology=topology.name, entity=f"networks/{name}"
         )
         if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
-            # An address is free, so a VM that is still waiting for an address will soon get one.
+            # Ignore VMs that were refused an address earlier, because the network has room again.
             yield view(health=Health.OK)
             continue
         vms = sorted(refused_vms[name])

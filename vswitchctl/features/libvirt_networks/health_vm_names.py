@@ -19,7 +19,7 @@ from vswitchctl.topology.similar_names import list_some
 
 
 class NameObserver:
-    """Reports references to VMs that match no VM or several VMs, using only the stored topologies."""
+    """Reports unknown or ambiguous VM names in the stored topologies."""
 
     def __init__(self) -> None:
         self._cache = TopologyCache(lambda stored, host: list(judge_names(stored, host)))
@@ -29,15 +29,15 @@ class NameObserver:
 
 
 def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
-    """Yield the health of the VM references (`NETWORK/DOMAIN`) that this host must report.
+    """Yield health results that say whether each `NETWORK/DOMAIN` name matches exactly one VM.
 
-    If two VMs have the same name, the host of the newer VM reports the clash, because the host of the older
-    VM may have failed.
+    Each host reports only some of the names, to avoid duplicates. If two VMs have the same name, the newer
+    VM's host reports the conflict, because the older VM's host may be down.
     """
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):
         holder = reference.member
-        # Attach the health result to the VM's network, so that other tenants cannot see the result.
+        # Report the result under the VM's network, so that only the network's tenant sees it.
         view = partial(
             HealthView,
             kind="vm-name",

@@ -134,7 +134,7 @@ class Membership(Watcher):
                 results.append(self._try_change(uri, "", partial(driver.remove_networks, uri, unused_uuids)))
         self.loop.submit(REFUSED_NETWORKS, dict(self._refused))
         if any(results):
-            driver.refresh()  # libvirt sends no event when the port groups of a network change.
+            driver.refresh()  # Reread the networks, as libvirt sends no event for port group changes.
         return None if all(results) else RETRY_INTERVAL
 
     def _try_change(self, uri: str, name: str, change: Callable[[], None]) -> bool:
@@ -150,11 +150,11 @@ class Membership(Watcher):
         return True
 
     def _report(self) -> float | None:
-        """Register this host's VM NICs in the cluster database, if they have joined a libvirt network.
+        """Record in the cluster database which local VM NICs are attached to libvirt networks.
 
-        If a VM is shut off here and has moved to another host, unregister its NICs so that the new host can
-        connect them. After a migration, keep the NICs registered for a grace period, so that the new host has
-        time to register them.
+        If a VM has moved to another host and left a shut-off copy here, delete its records. The new host can
+        then connect the NICs. After a migration, wait for a grace period before deleting, so that the new
+        host has time to add its own records.
 
         Return the seconds until the next run, or None if no grace period is running.
         """
@@ -285,7 +285,7 @@ class Membership(Watcher):
     def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
         """Return whether the grace period for `key` has elapsed. The first call starts the timer.
 
-        Every run of `_report` must check the key again. Otherwise, the timer is cancelled.
+        `_report` cancels the timer if it completes a run without calling this method for `key`.
         """
         self._asked.add(key)
         return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED

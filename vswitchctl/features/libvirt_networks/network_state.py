@@ -74,10 +74,10 @@ def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> lis
 def joining_nics(
     wanted: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
-    """Yield the VM NICs on this host that are attached to a libvirt network of vswitchctl.
+    """Yield the local VM NICs that are attached to libvirt networks that vswitchctl created.
 
-    A NIC is skipped if a topology file declares it explicitly. To find these declarations, `topologies` must
-    contain every topology that the host knows, as written in its file.
+    NICs that a topology file lists explicitly are skipped. The caller must therefore pass all known
+    topologies, exactly as their files declare them.
     """
     documents = {topology.name: topology for topology in topologies}
     owner_by_name = {network.name: owner for owner, network in wanted.items()}
@@ -114,11 +114,11 @@ def _declared_nics_and_macs(
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """Return the VM NICs and the MAC addresses that the topology files declare.
 
-    Each NIC is a (libvirt domain, MAC address) pair. Each MAC address maps to its users, as (topology,
-    tenant) pairs.
+    The first result is a set of (libvirt domain, MAC address) pairs. The second result maps each MAC address
+    to the (topology, tenant) pairs that use it.
 
-    MAC addresses that vswitchctl generates are omitted. Their prefix differs from libvirt's prefix, so they
-    cannot collide with a libvirt NIC (see `model/document/derived_macs.py`).
+    MAC addresses that vswitchctl generates are omitted. They cannot collide with libvirt's addresses, which
+    have a different prefix (see `model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:
