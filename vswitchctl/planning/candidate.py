@@ -71,9 +71,9 @@ def _predict_port_numbers(
 
 
 def filter_topology_flows(desired: DesiredState, topology: str) -> DesiredState:
-    """Return a copy of the desired state without the flows of unrelated topologies' bridges.
+    """Return a copy of the desired state that contains only the flows relevant to `topology`.
 
-    Flows are kept for the bridges of `topology` and for the shared underlay bridges that carry tunnels.
+    These are the flows on the topology's own bridges and on the shared underlay bridges.
     """
     owners = {name: spec.owner for name, spec in desired.ovs.bridges.items()}
     flows = {

@@ -123,8 +123,8 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
 def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
     """Check quickly whether a changed node could make the topology exceed its OpenFlow flow limits.
 
-    If not, the caller can skip counting the flows, which is slow in a large topology. An interface in a
-    routed network can add many flows, because its bridge may need a copy of all routes and port forwards.
+    If this returns False, the caller can skip the slow step of counting all flows. Even one new interface can
+    add many flows, because its bridge may need all routes and port forwards of the network's router.
     """
     interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

@@ -24,8 +24,8 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 class HostCheck:
     """The data that a feature needs to check whether this host can implement a topology.
 
-    `topology` is limited to this host. Call the `read_*` functions only if necessary. They read host state
-    that can change without notice, so calling them prevents the planner from caching the check's result.
+    `topology` contains only this host's part of the topology. Call the `read_*` functions sparingly. Their
+    results can change at any time, so a check that calls them cannot be cached.
     """
 
     topology: Topology
@@ -40,7 +40,7 @@ class HostCheck:
 
 
 class HostPlan(NamedTuple):
-    """A topology that is about to be applied or destroyed, and the resulting desired state of this host."""
+    """The input of a planning hook: the topology to apply or destroy, and the host's desired state."""
 
     stored: Stored
     desired: DesiredState
@@ -77,10 +77,10 @@ class PlanHooks(Hooks):
     """Yield warnings about the parts of the topology that will not work on this host."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
-    """Return the changes that applying the topology would make to the feature's own resources.
+    """Return the changes that applying the topology would make to this feature's resources.
 
-    If a returned change concerns an object that is still pending, the plan shows the change instead of the
-    'pending' warning.
+    A plan normally warns about objects that are not ready. Returning a change for an object suppresses that
+    warning.
     """
 
     plan_destroy: Callable[[HostPlan], Iterable[ChangeView]] = lambda _: ()

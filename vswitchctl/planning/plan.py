@@ -89,8 +89,8 @@ class _LiveReadTracker:
 def _with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
     """Copy the runtime information about VMs from the stored topology to the proposed topology.
 
-    The information consists of VM migrations and of the NICs that libvirt XML connects to the topology's
-    networks.
+    This information says which VMs have migrated, and which VMs have joined a network through their libvirt
+    XML.
     """
     return (
         candidate if known is None else apply_migrations(with_members(candidate, known.members), known.moves)
@@ -170,7 +170,7 @@ class Planner:
         stored = intent.get(document.topology.name)
         without_members = self._without_members(document, intent)
         candidate = _with_members_and_moves(without_members, stored)
-        # Predict new IP addresses for undeclared VMs whose old addresses no longer fit their network.
+        # VMs that joined through their libvirt XML may need new IP addresses if a subnet changes.
         members = renumbered_members(stored, without_members.topology) if stored is not None else ()
         renumbered = candidate
         if stored is not None and members is not stored.members:
@@ -207,9 +207,10 @@ class Planner:
         return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
 
     def _candidate(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """Return the topology as it would be stored, with migrated endpoints on their current hosts.
+        """Validate a proposed topology, and return it in the form in which it would be stored.
 
-        Raises InvalidTopology. Raises Conflict if a host runs a release that is too old for the topology.
+        Migrated VMs are placed on their current hosts. Raises InvalidTopology. Raises Conflict if a host's
+        vswitchctl release is too old for the topology.
         """
         return _with_members_and_moves(
             self._without_members(document, intent), intent.get(document.topology.name)
@@ -339,9 +340,11 @@ class Planner:
     def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:
         """Raise Conflict if this host cannot implement the proposed topology.
 
-        A successful result is cached until a topology or the host changes. Edits to the proposed ACLs and
-        groups keep the cache valid, because no check reads them. Nothing is cached if a check reads state
-        that can change without notice, such as qdiscs.
+        If the checks pass, they are skipped until a topology or the host changes. Editing the proposed ACLs
+        or groups does not count as a change, because no check reads them.
+
+        The daemon is not notified when some host settings change, such as qdiscs. If a check reads one of
+        those settings, the checks run every time.
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = (
@@ -379,7 +382,7 @@ class Planner:
     def _read_max_meter_id(self, ovs: ObservedOvs, now: _LiveReadTracker, kind: str) -> int | None:
         """Return the highest meter ID of a datapath type, or None if the limit is not known yet.
 
-        An unknown limit prevents the planner from caching the result of its checks.
+        If the limit is unknown, the method disables caching, so that the next plan checks the limit again.
         """
         max_meter_id = self._loop.max_meter_id(kind, ovs)
         now.was_read |= max_meter_id is None

@@ -1,11 +1,11 @@
 """Track the progress of apply, rollback and destroy operations on this host.
 
-Operations have no threads, because the reconcile loop does the work. An operation ends when a reconcile pass
-has read the change and has either verified the topology or failed. An operation keeps running while the host
-waits for a resource, such as an OpenFlow port number or a missing uplink.
+An operation only records progress, while the reconcile loop does the work. The operation ends when the loop
+has applied and verified the change, or has failed. It keeps running while the host waits for a resource, such
+as a missing uplink.
 
-The loop reports each pass to `Operations.passed` after the pass's changes have been logged. Only then can an
-operation end, so the event journal lists the changes first.
+The loop logs its changes before it calls `Operations.passed`. The event journal therefore always shows an
+operation's changes before the operation's end.
 """
 
 from __future__ import annotations
@@ -108,8 +108,8 @@ class Operations(Watcher):
             self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
-        # There is no need to wake the reconcile loop for an apply if a new pass has already started.
-        # If the running pass misses the topology change, the change itself triggers another pass.
+        # After an apply, wake the reconcile loop only if no new pass has started yet.
+        # The loop cannot miss the change, because the database update also triggers a pass.
         if kind == "destroy" or self._loop.begun() <= since:
             self._loop.mark()
         return view
@@ -119,7 +119,7 @@ class Operations(Watcher):
         with self._lock:
             return len(self._running)
 
-    # The reconcile loop calls `step` and `passed` in its own thread.
+    # The methods `step` and `passed` are callbacks that run in the reconcile loop's thread.
 
     def step(self, step: PassStep) -> None:
         """Log the current step of a reconcile pass as a progress event of each running operation.
@@ -236,9 +236,10 @@ class Operations(Watcher):
             self._loop.wait(state, remaining)
 
     def _counted(self, timeout: float) -> Snapshot:
-        """Return a snapshot of the reconcile loop, once this tracker has been notified of the last pass.
+        """Return a snapshot of the reconcile loop's state.
 
-        The method waits at most `timeout` seconds for the notification.
+        The method first waits up to `timeout` seconds for the `passed` callback to process the latest
+        reconcile pass.
         """
         snapshot = self._loop.snapshot()
         with self._lock:
@@ -278,7 +279,7 @@ _StateAndErrors = tuple[OperationState, tuple[str, ...]]
 def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
     """Return the state and the errors of a destroy operation after a reconcile pass.
 
-    `seen` is true if the pass certainly read the database after the topology was deleted.
+    `seen` is true if the pass is known to have started after the topology was deleted.
     """
     if outcome is None:
         return (OperationState.DONE if seen else OperationState.RUNNING), ()

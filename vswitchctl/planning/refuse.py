@@ -198,7 +198,7 @@ def join_first(texts: Sequence[str], separator: str = ", ") -> str:
 
 
 def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) -> bool:
-    # Treat the local port of a vswitchctl bridge as managed, although no interface alias labels it so.
+    # A vswitchctl bridge's own device has no ownership label, so recognize it by its name.
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 

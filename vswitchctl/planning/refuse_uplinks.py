@@ -18,7 +18,10 @@ from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
 from vswitchctl.model.topology import Topology
 
 ReadDeviceUses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
-"""A function that returns how the host uses each named device. Missing devices are omitted."""
+"""A function that returns the host's configuration, such as IP addresses, for each given device.
+
+Devices that do not exist are omitted.
+"""
 
 
 def refuse_used_uplinks(

@@ -34,10 +34,11 @@ class RemotePlanner:
     def plan(
         self, candidate: Stored, intent: Intent, *, flows: bool, impact: bool = False
     ) -> tuple[PlanView, ...]:
-        """Return a plan for each remote switch that this daemon manages, and for each new remote switch.
+        """Return the planned changes for each remote switch in the proposed topology.
 
-        Raises Conflict if a switch cannot implement the topology. An unreachable switch causes only a warning
-        if the stored topology already contains that switch.
+        An existing switch is skipped if this daemon does not manage it. Raises Conflict if a switch cannot
+        implement the topology, or if a new switch is unreachable. An existing switch that is unreachable
+        causes only a warning.
         """
         stored = intent.get(candidate.topology.name)
         switches = tuple(self._switch_connections(candidate))
@@ -100,7 +101,7 @@ class RemotePlanner:
 
 
 def _require_sessions(switch: RemoteSwitch, there: LoopHandle, ovs: ObservedOvs) -> None:
-    """Raise Unreachable if a bridge has no OpenFlow session, without waiting for the background reconnect."""
+    """Raise Unreachable immediately if a bridge of the remote switch has no OpenFlow session."""
     for bridge in switch.sessions:
         if bridge in ovs.owned.bridges and not there.openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
@@ -136,10 +137,11 @@ def _first_bridge(switch: RemoteSwitch) -> str:
 def _refuse_incapable(
     place: str, there: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
 ) -> None:
-    """Raise Conflict if a remote switch lacks the required version, datapath, meters or flow support.
+    """Raise Conflict if a remote switch cannot implement the topology.
 
-    `known` is true if the stored topology already uses the switch. The flows are then not tested, and
-    rejected flows are reported after the apply. Also raises Unreachable and ApplyError.
+    The function checks the switch's version, datapath types and meters, and tests the flows. Set `known` if
+    the stored topology already uses the switch. This skips the flow test, so flow errors appear only after
+    the topology is applied. Can also raise Unreachable or ApplyError.
     """
     version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
     if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:

@@ -18,19 +18,20 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 LOOK_INTERVAL = 10.0
-"""The maximum number of seconds between two checks for expired confirmations.
+"""The maximum number of seconds between checks for changes that were not confirmed in time.
 
-Polling is needed because topologies on other hosts trigger no local reconcile pass. The system clock can also
-jump, for example when NTP sets it after a boot.
+Polling is needed because a change that affects only other hosts does not wake this worker. Polling also
+handles jumps of the system clock, for example when NTP sets it after a boot.
 """
 
 RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
 OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
-"""If the host that applied a change misses the rollback deadline by this long, other hosts step in.
+"""The extra time that a host waits before it rolls back another host's unconfirmed change.
 
-The fallback is needed because the unconfirmed change may have disconnected the host that applied it.
+Normally, the host that applied a change also rolls it back. The other hosts act as a fallback, because the
+change may have disconnected that host.
 """
 
 

@@ -15,12 +15,12 @@ from vswitchctl.model.topology import Topology, Vm
 
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
-    """Raise Conflict if connecting a VM's NIC would disable a protection set in its libvirt XML.
+    """Raise Conflict if connecting a VM's NIC would disable a security setting in its libvirt XML.
 
-    There is no conflict if the topology provides an equivalent protection. NICs that are already connected
-    cause only a warning, so that they do not block unrelated changes.
+    The NIC is accepted if the topology provides the same protection. NICs that are already connected are also
+    accepted, so that they do not block unrelated changes.
 
-    `here` is the new topology, limited to this host. `known` is the stored topology.
+    `here` is this host's part of the new topology. `known` is the stored topology.
     """
     unprotected_nics = list(find_unprotected_interfaces(here, vms))
     linked = (
@@ -50,12 +50,12 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
 def disconnected_vm_warnings(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """Warn about each undeclared VM that would lose a network which its libvirt XML specifies.
+    """Warn about VMs that joined a network through their libvirt XML and would be disconnected.
 
     `after` is the new topology, or None if the topology is being destroyed. If the new topology rejects a VM,
     `refused` contains the reason.
     """
-    # `stored.document` is None if libvirt has not added any VMs to the topology's networks.
+    # Return early if no VM has joined the topology through its libvirt XML.
     if stored is None or stored.document is None:
         return
     nodes = () if after is None else after.nodes.values()

@@ -148,13 +148,12 @@ class TopologyWriter:
         expected_generation: int | None = None,
         create: bool = False,
     ) -> OperationView:
-        """Add, replace or remove one node and its links, without waiting for the hosts.
+        """Add, replace or remove one node and its links, without waiting for the hosts to apply the change.
 
-        Only the node is validated and written, but the hosts compile the whole topology. `source` is the
-        'file:line' of the node. If `create` is true, the method raises Outdated if the node exists.
+        Only this node is validated and stored, but the hosts recompile the whole topology. `source` is the
+        'file:line' at which the node is declared. If `create` is true, the node must not exist yet.
 
-        Raises InvalidTopology if the change would make the topology invalid. Also raises NotFound and
-        Outdated.
+        Raises InvalidTopology, NotFound or Outdated.
         """
         if document is not None:
             self._planner.check_node(topology, name, document)

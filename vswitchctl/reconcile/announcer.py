@@ -28,13 +28,13 @@ BATCH_INTERVAL: Final = 0.1
 """A rate-limited announcer pauses for BATCH_INTERVAL seconds after it has sent MAX_COPIES frames."""
 
 Subject = TypeVar("Subject")
-"""A subject is the item that an announcement advertises, such as an address or a gateway."""
+"""The type of the item that is announced to the network, such as an address or a gateway."""
 
 
 class Frames(NamedTuple):
-    """The OpenFlow packet-out messages that an announcement sends to one bridge.
+    """The announcement frames, such as gratuitous ARP, to send through one bridge.
 
-    `copies` is the number of frames that count towards the rate limit.
+    For rate limiting, the whole batch counts as `copies` frames.
     """
 
     bridge: str
@@ -47,12 +47,15 @@ FrameBuilder = Callable[[Subject], Iterable[Frames]]
 
 @dataclass(frozen=True)
 class Announcement(Generic[Subject]):
-    """A request to announce addresses or gateways immediately, and again after each of `intervals`."""
+    """A request to announce addresses or gateways to the network, for example by gratuitous ARP.
+
+    The first announcement is sent immediately. `intervals` lists the delays between the repetitions.
+    """
 
     subjects: Sequence[Subject]
     intervals: tuple[float, ...]
     is_wanted: Callable[[], bool]
-    """The announcement is no longer repeated once this function returns False."""
+    """This callback returns False to cancel the remaining repetitions of the announcement."""
     refresh_interval: float | None = None
     """If set, the announcement repeats indefinitely at this interval after its initial repetitions."""
 

@@ -51,14 +51,14 @@ class BackOff:
         return [change for change in changes if not self.waiting(change.owner, now)]
 
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
-        """Update the retry delays of nodes and links from the results of a reconcile pass.
+        """Update the retry delay of each node and link after a reconcile pass.
 
-        A failure increases the delay, and a success resets it. The delay is also reset for the nodes and
-        links in `overtaken`, whose failed change has become obsolete.
+        A failure increases the delay, and a success resets it. `overtaken` lists the nodes and links whose
+        failed change is no longer needed. Their delays are reset too.
         """
         now = time.monotonic()
-        # A failure can disappear without a retry, for example if the topology no longer compiles.
-        # Cancel obsolete overdue retries, which would otherwise trigger reconcile passes endlessly.
+        # Cancel the overdue retries of nodes and links that no longer report a failure.
+        # A leftover retry, for example after a compiler error, would wake the loop endlessly.
         overdue = {owner for owner, due in self._due.items() if due <= now}
         for owner in ((tried | overdue) - failures) | overtaken:
             self.succeeded(owner)

@@ -1,7 +1,7 @@
-"""Prevent a starting daemon from adding a NIC to a bridge before the host has configured the NIC.
+"""After a boot, wait for the host to configure a NIC before adding the NIC to a bridge.
 
-After a boot, a NIC that the host needs looks unused until its address arrives. A DHCP client receives no
-replies on a port of the kernel datapath, so adding the NIC too early would disconnect the host.
+Until DHCP assigns an address, a NIC looks unused even if the host needs it. If the daemon attached the NIC to
+the kernel datapath at that point, the DHCP client would receive no replies. The host would then stay offline.
 """
 
 from __future__ import annotations
@@ -21,14 +21,15 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
-"""After a boot, the daemon waits at most this many seconds for the host to configure a shared NIC.
+"""The maximum number of seconds to wait after a boot for the host to configure a NIC.
 
-A shared NIC serves both the host and a bridge. After the timeout, the daemon adds the NIC to the bridge
-anyway. If the NIC gets an IP address later, the daemon moves the address to the host's port on the bridge.
+The timeout applies to NICs that carry both host traffic and bridge traffic. When it expires, the daemon adds
+the NIC to the bridge anyway. If the NIC gets an IP address later, the daemon moves the address to the host's
+port on the bridge.
 """
 
 SETTLE_INTERVAL: Final = 2.0
-"""Once a NIC is configured, the host gets this many seconds to add further addresses and routes."""
+"""The daemon waits this many seconds after a NIC is configured, in case more addresses or routes follow."""
 
 
 def configuration_of(use: DeviceUse) -> set[str]:
@@ -63,16 +64,17 @@ class BootGuard(Watcher):
         self._read_uses = read_uses
         self._clock = clock
         shared, released = records.shared.read(), records.take_released()
-        # Wait for a NIC that the host shares with a bridge only if the NIC was detached from the bridge.
-        # The host may configure its bridge port instead of the NIC, so that port must be created promptly.
+        # Do not wait for the host to configure a NIC that is still attached to a bridge.
+        # Waiting would delay creating the host's bridge port, which the host may configure instead.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
         self._deadlines = dict.fromkeys(released, clock() + SHARED_NIC_TIMEOUT)
         self._recorded_state: object = None
 
     def uses(self, names: Collection[str]) -> Mapping[str, DeviceUse]:
-        """Return how the host uses each named NIC, including the configuration expected after a reboot.
+        """Return the host's configuration of each given NIC, such as its IP addresses.
 
-        Raises ApplyError.
+        After a reboot, the result also lists the configuration that the host is expected to restore. Raises
+        ApplyError.
         """
         uses = dict(self._read_uses(names))
         for nic in self._awaited.intersection(names):
@@ -81,8 +83,8 @@ class BootGuard(Watcher):
             present, deadline = configuration_of(use), self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
-            # If the topology does not share a NIC with the host, wait for its configuration indefinitely.
-            # Once the host has configured an unshared NIC, the daemon refuses to add it to a bridge anyway.
+            # Only NICs with the setting `shared_with_host` have a deadline.
+            # Other NICs can wait forever, because they may not join a bridge while the host uses them.
             if not expected or (present if deadline is None else now >= deadline):
                 self._awaited.discard(nic)
             else:
@@ -91,9 +93,9 @@ class BootGuard(Watcher):
         return uses
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Update the saved NIC configurations if a reconcile pass found changed uplinks or devices."""
+        """Save the host's NIC configuration after a reconcile pass, if the uplinks or devices changed."""
         desired = after.desired
-        # Keep the saved NIC records if a topology fails to compile, because its uplinks are then unknown.
+        # Save nothing if the uplinks are unknown, for example because a topology failed to compile.
         if after.stale or desired.faults or after.netlink is None or after.ovs is None:
             return
         left_to_host, devices = unattached_devices(desired.uplinks, after.ovs), after.netlink.addressed
@@ -117,10 +119,10 @@ class BootGuard(Watcher):
         records.write(texts)
 
     def _record_used(self, host_devices: Mapping[str, str]) -> None:
-        """Save how the host uses each NIC, for example for an IPv4 address or the default route.
+        """Save which kinds of configuration each NIC has, such as an IPv4 address or the default route.
 
-        `host_devices` maps each NIC to the device to inspect: the NIC itself, or the bridge port to which its
-        addresses have moved.
+        `host_devices` maps each NIC to the device that holds its IP addresses. That device is either the NIC
+        itself or a bridge port.
         """
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}

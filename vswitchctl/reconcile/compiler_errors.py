@@ -32,10 +32,10 @@ from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with
 LOG = logging.getLogger(__name__)
 
 RETRY_FACTOR: Final = 10
-"""After a failed compilation, the daemon waits this many times the attempt's duration to retry.
+"""The retry delay after a failed compilation is the compilation time multiplied by this factor.
 
-The delay keeps a large faulty topology from slowing down the healthy topologies. An edited topology is
-retried immediately.
+The delay keeps a large faulty topology from slowing down the other topologies. An edited topology is retried
+immediately.
 """
 
 
@@ -85,7 +85,7 @@ class ContainedCompiler:
         }
         with_underlay, may_retry = True, True
         while True:
-            # Omitting a faulty topology also clears its compiler cache, which the error may have damaged.
+            # Leave out the topologies that failed. The compiler then drops their possibly corrupt caches.
             healthy = {name: stored for name, stored in intent.items() if name not in faults}
             ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
             try:
@@ -96,13 +96,13 @@ class ContainedCompiler:
             except Exception as error:
                 name, began = self._current
                 culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
-                if culprit is None and may_retry:  # Retry once if the compiler error could not be reproduced.
+                if culprit is None and may_retry:  # If no topology caused the error, retry once.
                     LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
                     may_retry = False
                     continue
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                # Leave the underlay unchanged if a faulty topology's existing tunnels fail to compile.
+                # If an excluded topology's tunnels still cause an error, compile without the underlay.
                 if culprit in faults:
                     with_underlay = False
                     continue
@@ -126,11 +126,11 @@ class ContainedCompiler:
         self._on_topology(topology)
 
     def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
-        """Return a sort key that distinguishes established tunnels from new tunnels.
+        """Return a key for sorting tunnels by whether they are old or new.
 
-        The search for the cause of a compiler error tries established tunnels first. Tunnels count as
-        established if they are unchanged since the last reconcile pass, or if their topology already has
-        tunnel ports on the host.
+        After a compiler error, old tunnels are tested first, so that a conflict is blamed on the new tunnels.
+        Tunnels are old if they are unchanged since the last reconcile pass, or if their topology already has
+        tunnel ports on this host.
         """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
         return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
@@ -148,9 +148,10 @@ class ContainedCompiler:
         return fault
 
     def _waiting(self, desired: DesiredState, reasons: Mapping[str, str]) -> dict[Owner, str]:
-        """Return a status message for each healthy topology whose underlay change is blocked.
+        """Return a status message for each topology that is waiting to change the underlay.
 
-        The underlay is left unchanged while the existing tunnels of a faulty topology fail to compile.
+        All topologies share the underlay, so a compiler error in one topology's tunnels blocks the underlay
+        changes of the others.
         """
         reason = (
             f"the change to the underlay has to wait, because topology '{min(reasons)}' cannot be compiled"
@@ -159,7 +160,10 @@ class ContainedCompiler:
         return {tunnels.owner: reason for tunnels in changed if tunnels.owner.topology not in reasons}
 
     def _cookies_of(self, topology: str) -> Mapping[int, Owner]:
-        """Map a topology's flow cookies from the last reconcile pass to their nodes, links or ACLs."""
+        """Return a mapping from each flow cookie of a topology to the node, link or ACL that owns it.
+
+        The cookies come from the last reconcile pass.
+        """
         if topology not in self._cookies:
             owners = self._last.cookies.items()
             self._cookies[topology] = {

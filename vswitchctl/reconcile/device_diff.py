@@ -85,7 +85,7 @@ class WiringPlanner:
             *changes[Kind.PORT](desired_ovs.ports, ovs.owned.ports),
         ]
         # The host's IP addresses must be moved off a veth pair before the pair is deleted.
-        # Removals run in reverse order, so list the ports that hold the host's IP addresses last.
+        # Append the address changes after the veth changes, because removals run in reverse order.
         links += changes[Kind.HOST_PORT](desired_netlink.host_ports, observed.host_ports)
         return _order_changes(
             links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays)
@@ -130,10 +130,11 @@ def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterabl
 
 
 def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
-    """Return removals for the ports whose devices were deleted and recreated with the same name.
+    """Return the changes that remove ports which are still bound to a deleted device.
 
-    The userspace datapath of ovs-vswitchd keeps using the deleted device, so such a port keeps its number but
-    forwards nothing. The next plan adds the port again, which opens the new device.
+    If a device is deleted and recreated with the same name, the userspace datapath keeps using the old
+    device. The port then forwards nothing. Removing the port and adding it again makes ovs-vswitchd open the
+    new device.
     """
     return [
         Change(Kind.PORT, Action.REMOVE, key, port.owner, None, port, "the port's device was deleted")
@@ -143,9 +144,9 @@ def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
 
 
 def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
-    """Check whether any change creates a veth device that an existing Open vSwitch port refers to.
+    """Check whether a new veth device reuses the device name of an existing Open vSwitch port.
 
-    Such a port may still be attached to an earlier device with the same name.
+    In that case, the port may still be attached to the old device.
     """
     pairs = (change.desired for change in changes if change.kind is Kind.VETH)
     new_devices = {end.name for pair in pairs for end in (pair.a, pair.b)}
@@ -157,8 +158,9 @@ def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
 def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
     """Check whether adding an uplink NIC to a bridge would cut off the host's own traffic.
 
-    The host needs a replacement device for its IP addresses before the NIC joins the bridge. The replacement
-    can be missing, for example if another program already uses its name. `read` returns the existing devices.
+    When the NIC joins the bridge, the host's IP addresses must move to a veth device. The host is cut off if
+    that device could not be created, for example because its name was taken. `read` returns the existing
+    devices.
     """
     return any(
         change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
@@ -167,10 +169,10 @@ def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], O
 
 
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
-    """Return changes that detach the NICs which the host can no longer use after a reboot.
+    """Return the changes that detach the host's own NICs from their bridges after a reboot.
 
-    While the host's NIC is attached to a bridge, the host connects to the bridge through a veth pair. A
-    reboot deletes the veth pair, but leaves the NIC attached.
+    If the host's NIC is attached to a bridge, the host reaches the network through a veth pair. A reboot
+    deletes the veth pair but leaves the NIC attached, which disconnects the host.
     """
     ports = ovs.owned.ports
     return [
@@ -229,9 +231,9 @@ def _differences(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, 
 
 
 def _owner(key: Hashable, observed: Any) -> Owner:
-    """Return the topology object, such as a link, for which an existing device was created.
+    """Return the node or link that owns an existing device.
 
-    For a broken veth pair, the object is parsed from `key`.
+    A broken veth pair has no `owner` attribute, so its owner is parsed from `key`.
     """
     owner = getattr(observed, "owner", None)
     if isinstance(owner, Owner):

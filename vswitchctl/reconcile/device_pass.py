@@ -68,10 +68,10 @@ def beside(work: Callable[[], object] | None) -> Iterator[None]:
 
 
 def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner]:
-    """Return the nodes and links whose attempted changes were superseded by different changes.
+    """Return the nodes and links that now need different changes from the changes just attempted.
 
-    For example, a TAP device can disappear while it is being attached. The failed attachment is then
-    obsolete, so the new changes need not wait for a retry delay.
+    For example, a TAP device can disappear while it is being attached. The daemon must then clean up instead
+    of attaching it again, and need not wait for a retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
@@ -100,7 +100,7 @@ class DevicePass:
         `flows` is used to install OpenFlow flows while the new ports are still being created.
         """
         self.overtaken = set[Owner]()
-        """These nodes and links need another reconcile pass, because a failed change was superseded."""
+        """The nodes and links to retry immediately, because they now need different changes."""
         self._state = state
         self._flows = flows
         self._backoff = backoff
@@ -178,10 +178,11 @@ class DevicePass:
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
-        """Treat `ports` as absent before this reconcile pass, so that recreating them produces events.
+        """Remove `ports` from the snapshot that was taken at the start of this reconcile pass.
 
-        A recreated port gets its old OpenFlow port number, so it would otherwise look unchanged. The same
-        applies to a port that disappears between reading Open vSwitch and reading the kernel.
+        Port events are detected by comparison with that snapshot. A recreated port gets its old OpenFlow port
+        number, so it would otherwise produce no event. A port that disappears while the snapshot is being
+        taken has the same problem.
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
@@ -199,10 +200,11 @@ class DevicePass:
         return {change.key, host_port_peer(change.key)} <= port_names
 
     def _is_unbridged_tap(self, change: Change) -> bool:
-        """Check whether a change concerns a TAP device that neither joins nor leaves a Linux bridge.
+        """Check whether a change affects a TAP device and involves no Linux bridge.
 
-        Open vSwitch can open the TAP device without preparation, so the change is postponed until ports are
-        being added. That saves time, because ovs-vswitchd scans all ports after every device change.
+        Open vSwitch can open the device without this change, so the caller delays the change until it adds
+        the ports. Doing both together is faster, because ovs-vswitchd scans all ports after every device
+        change.
         """
         return change.kind is Kind.TAP and not (
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
@@ -233,8 +235,8 @@ class DevicePass:
     def _install_port_flows_early(self, ofports: Mapping[PortKey, int]) -> None:
         """Install the flows for new ports while Open vSwitch is still opening the ports.
 
-        `ofports` holds the requested port numbers. Only bridges whose flows are in sync are updated, because
-        on such a bridge only the flows of the new ports must be compared.
+        `ofports` holds the requested port numbers. Bridges whose flows are out of sync are skipped, because
+        they would need a slow comparison of all their flows.
         """
         settled = self._flows.replica.settled
         numbers = {key: number for key, number in ofports.items() if settled(key.bridge) is not None}
@@ -257,8 +259,8 @@ class DevicePass:
     def remove(self) -> None:
         """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # Plan the removals again after a compiler error, so that the faulty topology keeps its devices.
-        # A compiler error can first appear after new ports have received their OpenFlow port numbers.
+        # A topology can fail to compile midway through a pass, once its new ports have port numbers.
+        # Recompute the removals after a compiler error, so that the topology keeps its devices.
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
@@ -284,7 +286,7 @@ class DevicePass:
         self._state.ovs.wait_applied(REMOVAL_TIMEOUT)
 
     def _releases_device(self, change: Change) -> bool:
-        """Check whether a removal requires ovs-vswitchd to release a device that still exists."""
+        """Check whether the port or bridge being removed may still have a device in the kernel."""
         devices = change.observed.devices(change.key.name) if change.kind is Kind.PORT else ()
         return not devices or not self.netlink.devices.keys().isdisjoint(devices)
 
@@ -344,7 +346,7 @@ class DevicePass:
         new_failures = {**self._failures, **self._flows.failures, **faults}
         failures |= new_failures
         self.overtaken = overtaken(self._attempted, remaining) - new_failures.keys()
-        # Every pass retries the compilation, so a topology's back-off ends when it compiles again.
+        # Count every topology as retried, so that a successful compilation resets its retry delay.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)
         bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)

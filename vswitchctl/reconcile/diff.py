@@ -33,7 +33,7 @@ def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
     if desired == observed:
         return Delta({}, {}, {})
     if not observed and isinstance(desired, dict):
-        # A `Delta` is never modified, so the flows of a new bridge need not be copied.
+        # It is safe to share `desired` without copying it, because a `Delta` is never modified.
         return Delta(desired, {}, {})
     add: dict[K, V] = {}
     change: dict[K, tuple[V, V]] = {}

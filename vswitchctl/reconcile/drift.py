@@ -160,7 +160,7 @@ def _find_flow_drift(
 
 
 _OWNERS_BYTES = itemgetter(slice(0, 8 - RULE_BITS // 8))
-"""Extract the bytes of a flow's cookie that identify its node, link or ACL, without the rule number.
+"""Extract the leading bytes of a flow's cookie, which identify the flow's node, link or ACL.
 
 The extraction must be fast, because it may run for 100,000 flows.
 """
@@ -169,9 +169,9 @@ The extraction must be fast, because it may run for 100,000 flows.
 def _drifted_flow_values(
     delta: Delta[FlowKey, FlowValue], gone: FlowTable, come: FlowTable
 ) -> Iterator[tuple[str, Iterable[FlowValue]]]:
-    """Yield each kind of drift ('missing', 'altered', 'not declared') with the affected flow values.
+    """Yield the flows that other programs changed, grouped as 'missing', 'altered' or 'not declared'.
 
-    Flows are skipped if a change of the desired state explains their difference.
+    A flow is skipped if its desired content has changed, because a difference is then expected.
     """
     changed = {key: wanted for key, (_, wanted) in delta.change.items()}
     for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):
@@ -195,9 +195,10 @@ def _find_meter_drift(
 
 
 def _classify_differences(delta: Delta[Any, Any]) -> Iterator[tuple[str, Any, Any]]:
-    """Yield (kind of drift, key, value) for each difference in `delta`.
+    """Label each difference in `delta` as 'missing', 'altered' or 'not declared'.
 
-    The value is the observed value for an undeclared entry, and the desired value otherwise.
+    Yields (label, key, value). The value is the desired value if there is one, and otherwise the observed
+    value.
     """
     missing, altered, undeclared = _DRIFT_KINDS
     yield from ((missing, key, value) for key, value in delta.add.items())

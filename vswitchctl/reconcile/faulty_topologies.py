@@ -1,8 +1,8 @@
-"""Keep a topology unchanged on the host while the topology fails to compile.
+"""Preserve a topology's devices on the host while the topology fails to compile.
 
-The devices that currently exist are adopted as the topology's desired devices. The last successful
-compilation cannot be used instead: its result is lost in a restart, and may name a TAP device that now
-belongs to another VM.
+The daemon treats the existing devices as the desired devices, so it does not change them. Reusing the last
+successful compilation would be unsafe, because one of its TAP devices may now belong to another VM. That
+compilation is also lost when the daemon restarts.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ IsHeld = Callable[[Owner], bool]
 
 
 def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedOvs) -> Iterator[TunnelEnds]:
-    """Yield the underlay addresses and routes that must stay for a topology's existing tunnels."""
+    """Yield the underlay addresses and routes that a topology's existing tunnels depend on."""
     tunnels = [
         (port.tunnel, ovs.owned.bridges[key.bridge].datapath_type == "netdev")
         for key, port in ovs.owned.ports.items()
@@ -59,11 +59,11 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
 def with_held(
     desired: DesiredState, last: DesiredState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> DesiredState:
-    """Add the existing resources of faulty topologies to the desired state, to prevent their deletion.
+    """Prevent the deletion of resources whose topology fails to compile.
 
-    `is_held` returns true for the nodes and links to preserve. Their flows and meters are copied from the
-    previous desired state, `last`, so that drift is still repaired. After a restart, no previous flows are
-    known, and the installed flows are left alone.
+    The function adds the existing resources that `is_held` selects to the desired state. It copies their
+    flows and meters from the previous desired state, `last`, so that the daemon can still repair them. After
+    a daemon restart, there is no previous state, so the installed flows stay unchanged.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
@@ -95,14 +95,15 @@ def with_held(
 
 
 def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> DesiredState:
-    """Return the desired state with extra mappings from flow cookies to topology objects."""
+    """Return a copy of the desired state with `cookies` added to its table of flow cookie owners."""
     return replace(desired, cookies=ChainMap(desired.cookies, cookies))  # type: ignore[arg-type]  # read-only
 
 
 def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
-    """Return a plan that keeps the damaged veth pairs of topologies that do not compile.
+    """Return the plan without the device removals for topologies that fail to compile.
 
-    A damaged pair is normally deleted and recreated, but recreating the pair requires a compiled topology.
+    The daemon normally deletes and recreates a damaged veth pair. Without a compiled topology, it could not
+    recreate the pair.
     """
     removals = [change for change in plan.netlink_down if change.owner.topology not in desired.faults]
     return replace(plan, netlink_down=removals)
@@ -120,7 +121,7 @@ def _kept_ports(
     """
     claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
     lost = {change.key for change in lost_uplinks(netlink, ovs)}
-    # The TAP device of a newly started VM does not count, because vswitchctl has not labelled it yet.
+    # Consider a VM running only if vswitchctl has already labelled its TAP device.
     running = {tap.owner for tap in netlink.owned.taps.values()}
     for key, port in ovs.owned.ports.items():
         if not is_held(port.owner) or key in lost:
@@ -132,7 +133,7 @@ def _kept_ports(
 
 
 def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
-    """Return the desired resources plus the existing resources that must stay unchanged."""
+    """Return the desired state, extended by the existing resources that `is_held` selects."""
     kinds = {}
     for kind in fields(desired):
         held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}

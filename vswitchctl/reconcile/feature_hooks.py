@@ -33,14 +33,14 @@ class RuntimeContext:
 
     loop: LoopHandle
     store: IntentDatabase
-    """This store provides the topologies that have resources on this host."""
+    """The database from which workers read this host's topologies."""
     peers: Peers
     appctl: Unixctl
     record_event: Callable[[NewEvent], object]
     subscribe: Callable[[Callable[[], None]], None]
-    """This function registers a callback for changes in libvirt, the devices or the databases.
+    """Register a callback that runs when libvirt, a network device or a database reports a change.
 
-    A worker uses the callback if it cannot wait for the next reconcile pass. The callback must not block.
+    This lets a worker react without waiting for the next reconcile pass. The callback must not block.
     """
 
 
@@ -55,7 +55,7 @@ class RuntimeHooks(Hooks):
     announcements: Callable[[RuntimeContext], Iterable[AnnouncementSource[Any]]] = lambda _: ()
     """This hook creates the feature's sources of address announcements, such as gratuitous ARP."""
     status_reporter: Callable[[], StatusReporter] | None = None
-    """This hook creates a function that reports what the feature's workers have yet to configure."""
+    """This hook creates the feature's status reporter, which lists the resources that are not ready."""
 
 
 def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

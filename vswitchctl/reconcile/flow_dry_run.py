@@ -172,7 +172,7 @@ def check_flows_supported(
 
 
 def refused_flows(loop: LoopHandle, stored: Stored) -> Iterator[Refused]:
-    """Find out which of a topology's missing flows the switch rejects, and yield the reasons.
+    """Test the flows of a topology that are not installed yet, and yield the switch's rejections.
 
     The caller must pause the reconcile loop first. Raises Unreachable or ApplyError.
     """

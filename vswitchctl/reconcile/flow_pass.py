@@ -27,10 +27,10 @@ from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_d
 from vswitchctl.time_scale import scaled
 
 NEW_BRIDGE_TIMEOUT = scaled(1.0)
-"""The first attempt to install flows waits at most this many seconds for new bridges to appear.
+"""The number of seconds to wait for a new bridge to appear before installing its flows.
 
-Creating a bridge normally takes milliseconds. A slow bridge gets a second attempt with a longer timeout, in
-`FlowPass.correct`.
+Creating a bridge normally takes milliseconds. If the wait times out, `FlowPass.correct` tries again later
+with a longer timeout.
 """
 
 MAX_PARALLEL_BRIDGES = 8
@@ -66,10 +66,10 @@ class FlowPass:
         self._flushing = Lock()
         self._unreachable_bridges: set[str] = set()
         self._previous_flows: dict[str, tuple[PartedTable, ObservedFlows]] = {}
-        """The last verified flows of each bridge, as (desired, observed), for incremental updates.
+        """Maps each bridge to its (desired, observed) flows from the last successful update.
 
-        A failed update deletes the bridge's entry. Reading the bridge's flows again invalidates the entry,
-        because other programs may have changed the flows.
+        An entry lets the next update send only the differences. The entry is deleted if an update fails. It
+        is ignored once the flows have been read again, because other programs may have changed them.
         """
 
     def fill(self, desired: DesiredState, new: Collection[str], existing: Collection[str]) -> None:
@@ -88,10 +88,10 @@ class FlowPass:
     def correct_ahead(
         self, desired: DesiredState, bridges: Collection[str], existing: Collection[str]
     ) -> None:
-        """Update the meters and flows of `bridges` early, while Open vSwitch is opening their new ports.
+        """Update the meters and flows of `bridges` while Open vSwitch is still opening their new ports.
 
-        `existing` lists vswitchctl's bridges on the host, which may still use conntrack zones that the new
-        flows need.
+        `existing` lists all vswitchctl bridges on the host. The list is needed to avoid reusing a conntrack
+        zone that another bridge still uses.
         """
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
@@ -128,17 +128,16 @@ class FlowPass:
         return [name for name in self._existing & bridges.keys() if bridges[name].owner.topology in faults]
 
     def _held_without_flows(self) -> list[str]:
-        """Return the bridges that have no desired flows because their topology does not compile.
+        """Return the bridges whose desired flows are unknown because their topology fails to compile.
 
-        The flows of these bridges stay unchanged, but the bridges still need a session for packet-in
-        messages.
+        The daemon leaves their flows unchanged, but still connects to them to receive packet-in messages.
         """
         return [bridge for bridge in self._held() if bridge not in self._desired.flows]
 
     def _keep_held_zones_closed(self) -> None:
         """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
-            # Skip unreachable bridges, because `_old_users` already blocks conntrack zone reuse for them.
+            # Skip unreachable bridges here. The method `_old_users` protects their conntrack zones.
             if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
@@ -202,7 +201,7 @@ class FlowPass:
             if self._update_changed_flows(bridge, target, before, observed):
                 self.replica.settle(bridge, target)
                 return
-            # A large update replaces the flow cache, so fetch the cached flows again before comparing them.
+            # Fetch the cached flows again, because the update above may have reloaded the cache.
             observed = self.replica.flows(bridge)
         whole = target.whole
         if observed.owned != whole:
@@ -216,9 +215,9 @@ class FlowPass:
     def _update_changed_flows(
         self, bridge: str, target: PartedTable, before: PartedTable, observed: ObservedFlows
     ) -> bool:
-        """Update only the flows that differ between `target` and the installed table `before`.
+        """Update a bridge incrementally, sending only the differences between `before` and `target`.
 
-        Returns False if the flows are still incorrect, or if all flows of the bridge must be compared.
+        Returns False if the caller must fall back to a full update.
         """
         old, new = target.changed_since(before)
         conflicts = (
@@ -262,7 +261,7 @@ class FlowPass:
             self.pass_changes.flows.append((bridge, delta))
         self.pass_changes.sent(bridge, len(add) + len(delta.remove))
         progress = self._begin(f"flows of {bridge}", len(add) + len(delta.remove))
-        # Save the hit counts of ACL rules that no port of the bridge uses any more.
+        # Find the ACL rules whose flows are being deleted, so that their hit counts can be saved.
         removed = {cookie(value) for key, value in delta.remove.items() if table_id(key) in RULE_TABLES}
         counted = {flow_cookie for flow_cookie in removed if rule_number(flow_cookie)}
         if counted:
@@ -343,10 +342,10 @@ class FlowPass:
             )
 
     def _prepare_unused_zones(self, bridge: str, given: Collection[ZoneUse]) -> bool:
-        """Flush previously unused conntrack zones, and return whether `bridge` may use the zones now.
+        """Flush the conntrack zones that `bridge` needs, if that is safe, and return True on success.
 
-        Returns False if a zone belonged to another interface. Also returns False until the flows of every
-        bridge have been read once, because an unread bridge may still use the zones.
+        Flushing is unsafe if a zone belonged to another interface. It is also unsafe until the daemon has
+        read the flows of all bridges, because any of them might still use the zone.
         """
         with self._flushing:
             uses = self._zones.not_flushed(given)
@@ -361,7 +360,7 @@ class FlowPass:
         return True
 
     def _flush(self, uses: Collection[ZoneUse], bridges: Collection[str]) -> None:
-        """Flush conntrack zones on every datapath, and record the new interface of each zone.
+        """Flush conntrack zones on every datapath, and record which interface now owns each zone.
 
         `bridges` names the bridges that will use the zones. Raises Unreachable or ApplyError.
         """
@@ -377,7 +376,7 @@ class FlowPass:
         self._zones.flushed(uses)
 
     def open_zones(self, ovs: Ovs) -> None:
-        """Flush the conntrack zones that move to new interfaces, and install those interfaces' flows.
+        """Flush the conntrack zones that were reassigned, and install the flows that use them.
 
         Delete obsolete bridges before calling this method, because their flows may still use the zones.
         """
@@ -426,6 +425,6 @@ class FlowPass:
         self._bridge_failed(bridge, reason, owner)
 
     def _bridge_failed(self, bridge: str, reason: str, owner: Owner | None = None) -> None:
-        """Record an error on a bridge, and attribute it to a topology object (by default, the bridge)."""
+        """Record a failed bridge update as an error of `owner`, or of the bridge if `owner` is None."""
         self._previous_flows.pop(bridge, None)
         self.failures[owner or self._desired.ovs.bridges[bridge].owner] = f"bridge '{bridge}': {reason}"

@@ -13,9 +13,10 @@ from vswitchctl.errors import RetryableError
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable, cookie
 
 FEW_COOKIES = 64
-"""If a change affects more than this many flow cookies, the whole bridge is read back.
+"""The maximum number of flow cookies to query individually when verifying a flow update.
 
-Reading a whole bridge costs about as much as reading 100 cookies separately.
+Above this limit, the daemon dumps all flows of the bridge. A full dump costs about as much as 100 individual
+queries.
 """
 
 MAX_PREFETCH_THREADS = 4
@@ -92,11 +93,11 @@ class FlowReplica:
         return self._openflow.read(bridge)
 
     def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
-        """Read the flows that were just changed from the switch, update the cache, and return them.
+        """Read flows back from the switch after an update, cache them, and return them.
 
-        `keys` identifies the changed flows, and `values` contains their old and new contents. A small change
-        is read back by cookie. If the change involves many cookies, all of vswitchctl's flows on the bridge
-        are read and returned. Raises Unreachable.
+        `keys` identifies the updated flows, and `values` contains their old and new contents. After a small
+        update, only the affected cookies are queried. After a large update, all of vswitchctl's flows on the
+        bridge are read and returned. Raises Unreachable.
         """
         observed = self._flows.get(bridge)
         cookies = None if observed is None else _collect_cookies(map(cookie, values))
@@ -131,7 +132,7 @@ class FlowReplica:
         self._settled.pop(bridge, None)
 
     def settled(self, bridge: str) -> PartedTable | None:
-        """Return the desired flow table that a bridge is known to match, or None."""
+        """Return the flows that were last verified on a bridge, or None if it may be out of sync."""
         return self._settled.get(bridge)
 
     def meters(self, bridge: str) -> ObservedMeters:

@@ -33,7 +33,7 @@ class LoopHandle(Protocol):
         """Return the current state of the reconcile loop, without I/O and without waiting for a pass."""
 
     def submit(self, fact: Fact[Value], value: Value) -> None:
-        """Report a background worker's result to the reconcile loop, which runs if the value has changed."""
+        """Store a background worker's result, and request a reconcile pass if the result has changed."""
 
     def mark(self, bridge: str | None = None) -> None:
         """Request a reconcile pass. If a bridge is given, the pass reads that bridge's flows again."""
@@ -59,7 +59,7 @@ class LoopHandle(Protocol):
 
     @property
     def remote(self) -> RemoteLoops | None:
-        """Return the reconcile loops of remote switches. Only a host's loop has them; others return None."""
+        """Return the reconcile loops of remote switches, or None if this is a remote switch's own loop."""
 
     def at(self, bridge: str) -> LoopHandle:
         """Return the reconcile loop of the host or remote switch that contains `bridge`."""

@@ -32,10 +32,9 @@ def foreign_devices(
     uplinks: Mapping[str, Owner],
     has_all_uplinks: bool,
 ) -> ForeignDevices:
-    """Return the libvirt bridges, TAP devices and uplinks that may need a filter to protect the host.
+    """Return the libvirt bridges, TAP devices and uplinks that could leak traffic into the host.
 
-    The result includes the libvirt bridges of deleted topologies, because libvirt networks remain while VMs
-    use them.
+    Bridges of deleted topologies are included, because a libvirt network exists as long as VMs use it.
     """
     bridges = {
         network.bridge: Owner("", f"networks/{network.name}")
@@ -48,11 +47,11 @@ def foreign_devices(
 
 
 def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
-    """Return the uplinks on which untagged frames from remote endpoints reach the host's IP stack.
+    """Return the uplinks that could leak untagged virtual network traffic into the host's IP stack.
 
-    This only happens on the userspace datapath. An uplink with `shared_with_host` is omitted, because that
-    setting deliberately connects the host to the network. Tagged frames need no filter, because Linux
-    discards them unless it has a VLAN device for the tag.
+    Only the userspace datapath has this leak. Tagged frames do not leak, because Linux drops them unless it
+    has a matching VLAN device. Uplinks with `shared_with_host` are omitted, because the host is meant to
+    receive their traffic.
     """
     devices: dict[str, Owner] = {}
     for key, (topology, *ends) in desired.lan_uplinks.items():

@@ -45,9 +45,9 @@ MISSING_DEVICE = Device(tap=False, mac="", mtu=0, up=False, addresses=frozenset(
 """This placeholder represents a device that does not exist."""
 
 UNKNOWN_OWNER = Owner("", "hosts")
-"""A leftover underlay IP address is attributed to this placeholder if its topology is unknown.
+"""The placeholder owner of an underlay IP address whose topology is unknown.
 
-That can happen after the daemon restarts.
+The topology of a leftover address can be unknown after the daemon restarts.
 """
 
 
@@ -65,11 +65,10 @@ def with_underlays(
     routes: Mapping[str, frozenset[RouteSpec]],
     last: Mapping[str, UnderlaySpec],
 ) -> ObservedNetlink:
-    """Add the current underlay configuration (IP addresses and routes) to the observed kernel state.
+    """Add the underlay's current IP addresses and routes to the observed kernel state.
 
-    `routes` maps each bridge to its tunnel routes. `last` is the underlay configuration from the previous
-    reconcile pass. It is needed to find the topology of an address that is set directly on a NIC, because the
-    NIC does not record the topology.
+    `routes` maps each bridge to its tunnel routes. A NIC does not record which topology owns its addresses,
+    so the function looks up the owner in `last`, the previous underlay configuration.
     """
     devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
     underlays = {}
@@ -121,14 +120,14 @@ def _kernel_routes(netlink: ObservedNetlink, device: Device) -> frozenset[RouteS
 
 
 USE_CHECK_INTERVAL: Final = scaled(5.0)
-"""If the host itself uses an uplink's NIC, the daemon checks this often whether the NIC is free.
+"""The interval, in seconds, for checking whether the host has stopped using an uplink's NIC.
 
-The value is in seconds. Polling is necessary because most changes in the use of a NIC produce no event.
+Polling is necessary because most changes in the use of a NIC produce no event.
 """
 
 
 MOVED_TAP_TIMEOUT: Final = scaled(1.0)
-"""After a TAP device moves to another bridge, libvirt has this many seconds to describe the VM."""
+"""The timeout, in seconds, for reloading a VM from libvirt after its TAP device changes bridges."""
 
 PLAN_CACHE_TIMEOUT: Final = 60.0
 """A compiled topology stays cached for this many seconds, while the user reviews its plan."""
@@ -147,9 +146,9 @@ class HostUses:
         self.known = self._same({})
 
     def changed(self, uplinks: Collection[str], ovs: ObservedOvs) -> bool:
-        """Read how the host uses the uplink devices, and return whether the result has changed.
+        """Check again whether the host itself uses the uplink NICs, and return True if anything changed.
 
-        `uplinks` names the uplink devices of bridges on the kernel datapath. Raises ApplyError.
+        `uplinks` names the uplink NICs on the kernel datapath. Raises ApplyError.
         """
         before, devices = self.known, unattached_devices(uplinks, ovs)
         uses = self._read(devices) if devices else {}
@@ -219,7 +218,7 @@ class HostState:
         self.uplink_devices = uplink_devices
         self.protection = HostProtection(host, netlink, domains)
         self.submitted: SubmittedFacts = {}
-        """The latest results from background workers, which replace this mapping without taking the lock."""
+        """The latest results from background workers. Workers replace this mapping without locking."""
         self.underlays: Mapping[str, UnderlaySpec] = {}
         """The desired underlay addresses and routes from the last finished reconcile pass."""
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
@@ -230,7 +229,7 @@ class HostState:
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
-        # This empty mapping stands in for heartbeat and NIC usage data, which `compile_ahead` adds later.
+        # The heartbeat and NIC usage data start out empty. The method `compile_ahead` supplies them.
         self._placeholder_facts = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
@@ -250,7 +249,7 @@ class HostState:
         self.lock.progress(f"compiling topology '{topology}'" if topology else "compiling the underlay")
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
-        """Read the kernel's devices, and add the observed underlay configuration. Raises ApplyError."""
+        """Read the kernel's network devices and the underlay's addresses and routes. Raises ApplyError."""
         observed = self.netlink.read()
         if self.tunnel_routes is None or not has_underlays(observed, ovs):
             return observed
@@ -284,9 +283,10 @@ class HostState:
         return self._vms(domains, netlink, ovs)
 
     def _read_moved_vms(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
-        """Reload from libvirt each VM whose TAP device was moved to another bridge.
+        """Reload a VM's configuration from libvirt if its TAP device has moved to another bridge.
 
-        The VM may have been assigned to another network, in which case the TAP device must not be moved back.
+        The user may have switched the VM to another network. With outdated data, the daemon would wrongly
+        move the device back.
         """
         before, self._moved_taps = self._moved_taps, moved_taps(libvirt.read(), netlink, ovs)
         devices = {device for device, _ in self._moved_taps - before}
@@ -310,10 +310,10 @@ class HostState:
         return desired
 
     def compile_ahead(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-        """Compile the desired state without checking again whether the host uses the uplink devices.
+        """Compile the desired state, using cached information about which NICs the host itself uses.
 
-        Use this method while Open vSwitch is creating ports. A new uplink then already has Open vSwitch as
-        its master, and would wrongly appear to be in use.
+        Call this method while Open vSwitch is creating ports. A fresh check at that time would see that a new
+        uplink has a master device, and wrongly conclude that the host uses the NIC.
         """
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
@@ -341,10 +341,10 @@ class HostState:
             self.uplink_devices.take(_uplink_devices(netlink, ovs))
 
     def release_uplinks(self) -> None:
-        """After a reboot, detach the NICs that the host shares with bridges, to restore its connectivity.
+        """Restore the host's connectivity after a reboot by detaching its own NICs from the bridges.
 
-        The bridges forward no host traffic until the daemon has read the topology database. The host may need
-        these NICs to reach that database. Raises Unreachable.
+        The host may need these NICs to reach the topology database. While they are attached, they carry no
+        host traffic until the daemon has read that database. Raises Unreachable.
         """
         netlink, ovs = self.netlink.read(), self.ovs.read()
         self.set_uplinks_up(netlink, ovs)

@@ -80,8 +80,7 @@ RETRY_INTERVAL = 2.0
 def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
     """Return the ACL rules of a topology, keyed by flow cookie.
 
-    If a second version of the topology is passed as `other`, only the ACLs that may differ from that version
-    are included.
+    To skip unchanged ACLs, pass another version of the topology as `other`.
     """
     acls = stored.topology.acls
     if other is not None:
@@ -96,7 +95,7 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
 
 
 class RemotePasses(RemoteLoops, Protocol):
-    """The interface that a host's reconcile pass uses to manage the loops of remote switches."""
+    """The interface for running the reconcile loops of remote switches and collecting their results."""
 
     def follow(self, intent: Intent) -> None:
         """Run a reconcile loop for each remote switch that this host manages."""
@@ -146,7 +145,7 @@ class Loop:
         self._step = PassStep()
         self._pass = Pass()
         self._hanging: Pass | None = None
-        """While the reconcile loop hangs, queries get this copy of its last result, marked as outdated."""
+        """The result to report while the reconcile loop hangs: its last result, marked as outdated."""
         self._outcomes: Mapping[str, Outcome] = {}
         self._begun = 0
         self._watchers: tuple[Watcher, ...] = ()
@@ -216,7 +215,7 @@ class Loop:
         if self.remote is None or last_ovs is None:
             return local
         remote = {key: number for key, number in last_ovs.ofports.items() if self.remote.at(key.bridge)}
-        # Avoid copying the port numbers if none are remote, because callers cache by object identity.
+        # Return the original mapping if possible, because a copy would invalidate the callers' caches.
         return local | remote if remote else local
 
     def read_intent(self) -> Intent:
@@ -294,7 +293,7 @@ class Loop:
             self._hanging = replace(last, stale=reason) if reason else None
             self._wake.notify_all()
         if not reason:
-            self.mark()  # Request a pass, which replaces the failure reports with the current status.
+            self.mark()  # The hang is over, so request a reconcile pass to refresh the status.
             return
         for name, outcome in last.outcomes.items():
             if not outcome.gone:
@@ -306,7 +305,7 @@ class Loop:
         with self._wake:
             deadlines = self._backoff.next_due(), self._dead_tunnels.next_due, self.state.uses.next_due
             due = min((deadline for deadline in deadlines if deadline is not None), default=None)
-            # If the last pass could not read the host's state, ignore other deadlines and wait a fixed time.
+            # If the host's state could not be read, try again after RETRY_INTERVAL seconds.
             if self._pass.stale:
                 due = time.monotonic() + RETRY_INTERVAL
             timeout = None if due is None else max(0.0, due - time.monotonic())
@@ -345,7 +344,7 @@ class Loop:
     def _pass_once(self) -> tuple[Pass, PassChanges]:
         try:
             full_intent = self.store.read()
-        except Unreachable:  # The topology database has been unreachable since the daemon started.
+        except Unreachable:  # The read fails only if the daemon has never reached the database.
             with suppress(RetryableError):  # If releasing the uplinks fails, the next pass tries again.
                 self.state.release_uplinks()
             raise

@@ -22,7 +22,7 @@ class Preview:
         self._state = state
         self._replica = replica
         self.probed: dict[str, tuple[float, set[FlowKind]]] = {}
-        """For each datapath, this cache records when flows were last tested and which kinds were accepted."""
+        """The cached flow test results for each datapath, as (time of the test, accepted kinds of flows)."""
 
     def read_netlink(self, ovs: ObservedOvs) -> ObservedNetlink:
         """Read the kernel's network devices and the underlay's addresses and routes. Raises ApplyError."""

@@ -16,7 +16,7 @@ Progress = Callable[[int], None]
 """A progress callback receives the number of changes that were completed since its last call."""
 
 Begin = Callable[[str, int], Progress]
-"""This callback starts a step of a reconcile pass, given the step's name and number of changes."""
+"""A callback that reports the start of a reconcile step, with the step's name and change count."""
 
 
 class Netlink(Protocol):

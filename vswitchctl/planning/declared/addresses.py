@@ -18,11 +18,11 @@ from vswitchctl.topology.queries.dhcp import lease_time_of
 
 
 def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:
-    """Predict the new IP addresses of the VM NICs whose libvirt XML names a network of the topology.
+    """Predict the IP addresses that VMs will have after the topology changes.
 
-    The hosts choose the real addresses with the same algorithm (see `intent/member_rows.py`). The prediction
-    can be wrong if several hosts choose the same free address, because the first host to store the address
-    gets it.
+    This covers the VMs that join a network through their libvirt XML. The hosts later assign the addresses
+    with the same algorithm (see `intent/member_rows.py`). The prediction can be wrong if two hosts pick the
+    same free address, because only the first host gets it.
     """
     if not stored.members or shares_layout(
         reuse_unchanged_objects(topology, stored.declared), stored.declared

@@ -31,7 +31,7 @@ SECTION_KINDS: Final = {
 }
 
 PART_KEYS: Final = ("interfaces", "portgroups", "routes", "floating", "forwards")
-"""A plan lists each item under these keys, such as an interface or a route, as a separate change."""
+"""These YAML keys hold collections, such as interfaces or routes, that are compared item by item."""
 
 COSMETIC_KEYS: Final = frozenset({"description", "labels", "expect", "standalone"})
 """Changing these keys of the topology file has no effect on the network."""
@@ -112,7 +112,7 @@ class _Comparison:
             yield from self._part_changes(subject, key, old, new)
 
     def _part_changes(self, owner: _Subject, key: str, old: Any, new: Any) -> Iterator[DeclaredChange]:
-        """Yield the changes to the items under one key of an object, such as its interfaces or routes."""
+        """Compare one collection of an object, such as a router's routes, and yield the changes."""
         name, entity = owner.name, owner.entity
         if key == "interfaces":
             for part, old_part, new_part in _differing_entries(old, new, key):
@@ -177,7 +177,7 @@ class _Comparison:
             yield self._change(subject, old_rule, new_rule, fields, context)
 
     def _interface_order(self, old: Any, new: Any) -> list[FieldChange]:
-        """Report that a namespace's interfaces were reordered, but only if its default route changes."""
+        """Return a change if reordering a namespace's interfaces gives it a different default route."""
         if not isinstance(old, Namespace) or not isinstance(new, Namespace) or self._new is None:
             return []
         if list(old.interfaces) == list(new.interfaces) or old.interfaces.keys() != new.interfaces.keys():

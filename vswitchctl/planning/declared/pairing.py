@@ -74,7 +74,7 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
             if distances and min(distances) <= MAX_EDITED_KEYS:
                 position = distances.index(min(distances))
                 edited[candidates[position]] = old_index
-                del candidates[: position + 1]  # Edited rules keep their order.
+                del candidates[: position + 1]  # Match later rules only after this position.
             else:
                 yield old_index, None
         for index in new_indexes:

@@ -24,9 +24,10 @@ from vswitchctl.topology.queries.traffic_classes import Traffic
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400
-"""A plan omits its traffic summary if the count of ACL rules plus their ports exceeds this limit.
+"""The maximum ACL size for which a plan summarizes the newly allowed and blocked traffic.
 
-The time to compute the summary grows quadratically with that count.
+The size is the number of rules plus the number of ports in the rules. The time to compute the summary grows
+quadratically with the size.
 """
 
 MAX_OTHER_ITEMS: Final = 2_000
@@ -36,15 +37,19 @@ The counted items include links, networks, addresses, group members, routes and 
 """
 
 MAX_VERDICTS: Final = 20_000
-"""A plan omits its traffic summary if the summary needs more reachability checks than this limit.
+"""The maximum number of reachability checks for summarizing how a change affects traffic.
 
-Equivalent endpoints are grouped. One check covers one pair of groups and one kind of traffic.
+Above this limit, the plan omits the summary. Each check tests one kind of traffic between two groups of
+equivalent endpoints.
 """
 
 OUTSIDE: Final = "outside"
 
 _NatPath = tuple[bool, str, str, str]
-"""A path through NAT is the tuple (is inbound, endpoint, outside address, forwarded service)."""
+"""Identifies a NAT path by its direction, endpoint, external IP address and forwarded service.
+
+The direction is True for inbound traffic.
+"""
 
 
 def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[TrafficChange, ...] | None:
@@ -132,9 +137,9 @@ def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iter
 
 
 def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
-    """Return the traffic that the ACLs allow between each endpoint and the outside through NAT.
+    """Return the kinds of traffic that the ACLs allow on each NAT path to or from an external network.
 
-    The ACLs are evaluated as if the outside peer had the IP address of the router's next hop.
+    The router's next hop serves as the external IP address when the ACLs are evaluated.
     """
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
@@ -143,7 +148,8 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # Call `find_nat_paths` without ACLs, because it tries only a few ports and would miss some allowed paths.
+    # Find the NAT paths without ACLs, and then check the ACLs for every kind of traffic.
+    # With ACLs, `find_nat_paths` would miss some paths, because it samples only a few ports.
     for way in find_nat_paths(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:
@@ -158,7 +164,7 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
 
 
 def _merge_changes(changes: Iterable[TrafficChange]) -> Iterable[TrafficChange]:
-    """Merge the changes to the same traffic between the same networks, and sum their endpoint pair counts."""
+    """Merge traffic changes that differ only in their endpoints, and count the affected pairs."""
     merged: dict[object, TrafficChange] = {}
     for change in changes:
         key = change.gained, change.traffic, change.networks, change.nat_address

@@ -51,7 +51,7 @@ def unmatched_names(stored: Stored) -> Iterator[UnmatchedName]:
 
 
 def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator[UnmatchedName]:
-    """Yield each reference `NETWORK/DOMAIN:MAC` that names an existing VM but a missing NIC."""
+    """Yield the `NETWORK/DOMAIN:MAC` references whose VM exists but has no NIC with that MAC address."""
     joined = {reference.name: reference for reference in references if reference.member is not None}
     paths_by_text = defaultdict[str, list[str]](list)
     for path in dict.fromkeys(path for reference in joined.values() for path in reference.used_by):
@@ -65,9 +65,9 @@ def _missing_nics(stored: Stored, references: Iterable[VmReference]) -> Iterator
 
 
 def _references_at(document: Topology, path: str) -> Sequence[str]:
-    """Return the endpoints that a group, an ACL rule or a NAT entry names, without port numbers.
+    """Return the endpoint names that appear in a group, an ACL rule or a NAT entry.
 
-    `path` locates the object in the topology, for example 'groups/web'.
+    `path` selects the object, for example 'groups/web'. TCP and UDP ports are stripped from the names.
     """
     section, name, *place = path.split("/")
     if section == "groups":
