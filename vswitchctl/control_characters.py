@@ -10,11 +10,11 @@ import re
 from typing import Final
 
 _UNSAFE_IN_DOCUMENTS: Final = (
-    r"\x00-\x08\x0b-\x1f"  # These are the C0 control characters, except for tab and newline.
-    r"\x7f-\x9f"  # These are DEL and the C1 control characters.
-    r"\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # Bidi_Control characters change the text direction.
-    r"\u2028\u2029"  # These are Unicode's line and paragraph separators.
-    r"\ud800-\udfff"  # Python uses these surrogates for the non-UTF-8 bytes in a file name.
+    r"\x00-\x08\x0b-\x1f"  # Match the ASCII control characters, except for tab and newline.
+    r"\x7f-\x9f"  # Match DEL and the control characters U+0080 to U+009F.
+    r"\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # Match characters that change text direction.
+    r"\u2028\u2029"  # Match the Unicode line separator and paragraph separator.
+    r"\ud800-\udfff"  # Match surrogates, which represent invalid UTF-8 bytes in file names.
 )
 _IN_DOCUMENT: Final = re.compile(f"[{_UNSAFE_IN_DOCUMENTS}]")
 _IN_LINE: Final = re.compile(rf"[\t\n{_UNSAFE_IN_DOCUMENTS}]")
@@ -53,6 +53,6 @@ def _as_json_escape(match: re.Match[str]) -> str:
 
 def _as_character_reference(match: re.Match[str]) -> str:
     code = ord(match.group())
-    # XML 1.0, section 2.2, has no way to write a surrogate or a C0 control other than white space.
+    # Use JSON escapes for the characters that XML forbids (XML 1.0, section 2.2).
     is_xml_character = code == 0x0D or 0x20 <= code < 0xD800
     return f"&#{code};" if is_xml_character else _as_json_escape(match)

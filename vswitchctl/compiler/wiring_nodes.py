@@ -1,4 +1,4 @@
-"""Calculate the network namespaces and bridges that implement the nodes of a topology."""
+"""Compile each node of a topology into a network namespace or a bridge."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from vswitchctl.topology.queries.routing import default_gateways, find_off_prefi
 
 def add_node(builder: WiringBuilder, name: str, node: Node) -> None:
     owner = Owner(builder.topology.name, f"nodes/{name}")
-    # Handle namespaces first, because they are the most common nodes and each failed type check is slow.
+    # Most nodes are namespaces, so testing for a namespace first saves time.
     if isinstance(node, Namespace):
         _add_namespace(builder, name, node, owner)
     elif isinstance(node, Bridge):

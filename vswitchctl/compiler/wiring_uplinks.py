@@ -1,4 +1,4 @@
-"""Connect uplinks to their bridges, unless the host would lose its own connection."""
+"""Add physical NICs to bridges as uplinks, unless that would cut the host off from the network."""
 
 from __future__ import annotations
 
@@ -53,10 +53,10 @@ def _find_conflict(builder: WiringBuilder, at: KernelUplink) -> UplinkConflict |
 
 
 def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
-    """Add a bridge port for the host's own traffic when the host's NIC becomes an uplink.
+    """Connect the host to a bridge with a veth pair, so that the host can share its NIC with VMs.
 
-    The port is a veth pair with the NIC's MTU. An Open vSwitch internal port is not used, because deleting
-    the bridge would delete that port together with the host's IP addresses.
+    The veth pair holds the host's IP addresses and survives if the bridge is deleted. An Open vSwitch
+    internal port would be deleted with the bridge, and the addresses would be lost.
     """
     device, owner = at.device, Owner(builder.topology.name, f"nodes/{at.name}")
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500

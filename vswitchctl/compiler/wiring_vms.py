@@ -22,10 +22,9 @@ from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu
 
 
 def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
-    """Return all devices of a topology, including the TAP devices and ports of its VMs.
+    """Return the devices in `fixed` plus the TAP devices and bridge ports of the VMs.
 
-    `fixed` holds the devices that do not depend on VMs. The result shares data with `fixed`, so the caller
-    must not modify the result.
+    Do not modify the result, because it shares data with `fixed`.
     """
     builder = copy(fixed)
     builder.facts = replace(fixed.facts, vms=vms)
@@ -64,9 +63,9 @@ def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
 
 
 def _bridge_after_release(vif: Vif, wanted: str) -> str:
-    """Return the Linux bridge to which a TAP device goes back when the daemon stops managing it.
+    """Return the Linux bridge to which libvirt last attached a TAP device.
 
-    This is the bridge to which libvirt most recently attached the device.
+    The daemon moves the device back to that bridge when it stops managing the device.
     """
     is_unmoved = vif.master in ("", wanted, vif.linux_bridge.partition(" ")[0])
     return vif.linux_bridge if is_unmoved else vif.master
@@ -81,7 +80,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             continue
         vif = builder.facts.vms.vif(VifKey(node.domain, mac))
         if end in builder.coming and not vif.ours:
-            continue  # The VM is not on this host. A local domain with the same name is a different VM.
+            continue  # Skip a VM that runs elsewhere, even if a local VM has the same name.
         in_linux = isinstance(builder.topology.nodes[bridge], LinuxBridge)
         if in_linux and not vif.device:
             vif = builder.facts.vms.held.get(owner.text, vif)
@@ -90,7 +89,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
-            # libvirt has moved the NIC to another network, so disconnect it until the database is updated.
+            # If libvirt moves a NIC to another network, unplug the NIC until the move is recorded.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
@@ -150,9 +149,9 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
 
 
 def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: str) -> Remark | None:
-    """Return the status and the warnings of a NIC, or None if there is nothing to report.
+    """Return the status and the warnings of a VM's NIC, or None if there is nothing to report.
 
-    `lost` is a warning about libvirt features, such as network filters, that do not work on Open vSwitch.
+    The text in `lost` warns the user that Open vSwitch bypasses a libvirt feature such as nwfilter.
     """
     unprotected = explain_unenforced_policy(builder.topology, end, vif)
     if unprotected:
@@ -165,10 +164,7 @@ def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: 
 
 
 def _tap_in_linux_bridge(builder: WiringBuilder, vif: Vif, bridge: str, owner: Owner) -> Vif:
-    """Attach a TAP device to a Linux bridge, and return the state of the NIC.
-
-    If libvirt itself attaches the device to that bridge, the daemon leaves the device untouched.
-    """
+    """Attach a VM's TAP device to a Linux bridge, unless libvirt has already attached it there."""
     if vif.ovs_bridge:
         ovs_bridge = vif.ovs_bridge.partition(" ")[0]
         reason = (

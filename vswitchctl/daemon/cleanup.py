@@ -98,9 +98,9 @@ def _delete_with_loop(settings: Settings) -> list[str]:
 
 
 def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevices) -> list[str]:
-    """Delete vswitchctl's network devices on a host that lacks Open vSwitch or the libvirt library.
+    """Delete vswitchctl's network devices directly, without the reconcile loop.
 
-    The reconcile loop normally deletes the devices, but it cannot run on this kind of host.
+    This is the fallback for hosts on which Open vSwitch or the libvirt library is not installed.
     """
     ServiceDriver().retire(())
     with ExitStack() as stack:
@@ -113,17 +113,16 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
             switch.wait_applied(SWITCH_TIMEOUT)
             switch.set_zone_timeouts({})
         failures += netlink.apply(plan.netlink_down)
-        # Remove the packet filters from former uplinks.
+        # Remove the packet filters from NICs that are no longer uplinks.
         # Keep the packet filters of libvirt networks that VMs still use.
         netlink.repair_filters(foreign)
     return [f"{failure.change.owner.text}: {failure.message}" for failure in failures]
 
 
 def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
-    """Delete the libvirt networks that vswitchctl created and that no VM uses.
+    """Delete vswitchctl's unused libvirt networks.
 
-    Return the remaining libvirt bridges and TAP devices. They still need the packet filters that protect the
-    host from VMs.
+    Return the bridges and TAP devices that remain, so that the caller can keep their packet filters.
     """
     from vswitchctl.drivers.libvirt import LibvirtDriver
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks

@@ -108,10 +108,10 @@ def _start_sentence(subject: str, *, was_running: bool) -> str:
 
 
 def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
-    """Restart the daemon with its previous settings, overridden by any newly given settings.
+    """Restart the daemon, or start it if it is not running.
 
-    The databases and Open vSwitch keep running. If no daemon is running, this function calls `up`. If neither
-    `up` nor systemd started the daemon, raise UserError and leave the daemon running.
+    The daemon keeps its settings unless the user gives new values. The databases and Open vSwitch keep
+    running. Raise UserError if the daemon was started by hand instead of by `vswitchctl up` or systemd.
     """
     service = _find_service(settings)
     if service is not None:
@@ -142,13 +142,10 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
 
 
 def _find_service(settings: Settings) -> Service | None:
-    """Return the daemon's systemd service, or None if the daemon should be controlled directly.
+    """Return the daemon's systemd service, or None if systemd does not manage this daemon.
 
-    The service is not used if `vswitchctl up` started the daemon without systemd, or if an environment
-    variable overrides `run_dir`.
-
-    Raise UserError if an environment variable overrides any other setting. The service would ignore that
-    variable.
+    If the environment overrides `run_dir`, the user means a separate daemon, so the result is None.
+    Overriding any other setting raises UserError, because the service cannot see the user's environment.
     """
     if read_pid(_pidfile(settings), "vswitchctl") is not None:
         return None
@@ -174,7 +171,7 @@ def _find_service(settings: Settings) -> Service | None:
 
 
 def _start_daemon(settings: Settings) -> None:
-    # Restart the supervisor process, because it still has the previous daemon's settings and version.
+    # Restart the supervisor process too, so that it uses the new settings and the new code.
     stop_supervisor(settings)
     try:
         _spawn(settings)
@@ -262,7 +259,7 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
             report(f"left as it is: {reason}")
             tell(f"Left unchanged: {reason}")
         if not system_ovs_running(settings):
-            # If an uplink could not be deleted, stopping Open vSwitch might still disconnect the host.
+            # Refuse to stop Open vSwitch if the host's own traffic still passes through it.
             _check_host_stays_connected()
         (settings.run_dir / DELETED_FLOW_COUNTERS_FILE).unlink(missing_ok=True)
     report("databases and switch")
@@ -318,10 +315,9 @@ def _report_stopped(
 
 
 def _seal_kernel_ports() -> None:
-    """Add drop filters to the bridge ports, so that the host stays protected after Open vSwitch stops.
+    """Add tc filters that drop the frames arriving on bridge ports, before Open vSwitch stops.
 
-    Stopping vswitchctl's own Open vSwitch deletes the kernel datapath. Without the filters, frames from the
-    ports would then reach the host's IP stack.
+    Without Open vSwitch, the kernel would deliver these frames to the host's IP stack.
     """
     if Path("/sys/class/net/ovs-system").exists():
         # This import is local because it is slow and only this function needs it.

@@ -81,8 +81,7 @@ def create_loop(
 ) -> Loop:
     """Create the reconcile loop and its drivers, without starting the loop.
 
-    The drivers are closed when the caller closes `stack`. `remote_openflow` creates the OpenFlow driver of a
-    remote switch.
+    Closing `stack` closes the drivers.
     """
     settings = switch.place.settings
     netlink = NetlinkDriver(on_change=notifier.notify)

@@ -39,7 +39,7 @@ STOP_TIMEOUT = scaled(30.0)
 """The timeout in seconds for a running reconcile pass to finish when the daemon stops."""
 
 ListenerConfigs = list[tuple[tuple[str, ...], TlsFiles]]
-"""Groups of TCP listen addresses, each with the TLS certificate files for those addresses."""
+"""A list of (TCP listen addresses, TLS certificate files) pairs."""
 
 
 def run(settings: Settings, switch: Switch) -> None:
@@ -74,9 +74,9 @@ def run(settings: Settings, switch: Switch) -> None:
         stack.callback(store.close)
         site_store = store if is_standalone else stack.enter_context(closing(FullReplica(store, connect)))
         reporter = stack.enter_context(closing(Reporter(store)))
-        # The topologies are read from the database in the background while the OpenFlow apps load.
+        # Load the OpenFlow apps while a background thread reads the topologies from the database.
         apps = load_apps()
-        # Import the features' compiler modules now, so that two threads never import at the same time.
+        # Import the compiler plugins early, so that two threads never import modules at once.
         load_hooks(CompileHooks)
         acl_log = AclLog(store.read, journal=recorder.journal)
         switch.answer = create_dispatcher(apps, log_packet=acl_log.note)
@@ -126,10 +126,9 @@ def run(settings: Settings, switch: Switch) -> None:
 
 
 def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
-    """Make sure that the embedded database server is restarted whenever it exits.
+    """Restart the embedded database server whenever it exits, and return the restart log.
 
-    Return the log in which the restarts are recorded. If `vswitchctl up` started the daemon, a separate
-    supervisor process already handles the restarts.
+    A daemon that was started by `vswitchctl up` leaves the restarts to a separate supervisor process.
     """
     log = RestartLog(settings.run_dir)
     if embedded.serves_intent and not started_by_up():

@@ -23,8 +23,8 @@ def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
 
 
 def without_acl_log(dispatch: Answer) -> Answer:
-    """Wrap a packet-in handler so that it ignores packets that are meant for the ACL log.
+    """Wrap a packet-in handler so that it drops requests to log an ACL match.
 
-    The wrapper is for remote switches. They have no ACLs, so any ACL log packet from them is forged.
+    Use this wrapper for remote switches. They have no ACLs, so they never send a genuine request.
     """
     return lambda packet: () if packet.opcode == Opcode.LOG else dispatch(packet)

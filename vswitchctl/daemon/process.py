@@ -19,16 +19,16 @@ ms, a flow dump of a few hundred messages spent most of its time waiting for the
 """
 
 DEFAULT_GC_THRESHOLDS = (700, 10, 10)
-"""Python's default garbage collection thresholds, which the daemon restores after it starts.
+"""Python's default garbage collection thresholds.
 
-CLI commands and the daemon's startup use a different threshold, which `vswitchctl/cli/main.py` sets.
+`vswitchctl/cli/main.py` changes the thresholds at startup. The daemon later restores these defaults.
 """
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
 """The parameter numbers for mallopt(3), as defined in malloc.h."""
 
 MALLOC_THRESHOLD = 128 * 1024
-"""The mmap and trim threshold of malloc in bytes. The value equals glibc's initial default."""
+"""The value in bytes for malloc's M_MMAP_THRESHOLD and M_TRIM_THRESHOLD (glibc's default)."""
 
 
 def configure_malloc() -> None:
@@ -38,7 +38,7 @@ def configure_malloc() -> None:
     blocks always get their own pages. One arena is enough for all threads, because only one thread runs
     Python code at a time.
     """
-    # A C library other than glibc may not have mallopt().
+    # Skip the malloc settings if the C library is not glibc and lacks mallopt().
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is not None:
         for option, value in (

@@ -148,10 +148,10 @@ def _create_migration_coordinator(
 def _monitor_process_problems(
     settings: Settings, restarts: RestartEvents, stack: ExitStack
 ) -> Callable[[], tuple[str, ...]]:
-    """Start monitoring this host's database server, and return a function that lists problems.
+    """Start monitoring this host's database server.
 
-    The list covers database faults and server processes that keep exiting. The daemon includes the list when
-    it reports its status to other hosts.
+    Return a function that lists the current problems, such as a server process that keeps crashing. The
+    daemon reports these problems to the other hosts.
     """
     member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
     member.start()

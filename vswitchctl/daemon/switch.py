@@ -1,7 +1,7 @@
-"""Connect to this host's Open vSwitch before the rest of the daemon is imported.
+"""Connect to this host's Open vSwitch as early as possible during the daemon's startup.
 
-ovs-vswitchd needs almost a second to list 100,000 flows. During that time, the daemon imports its other
-modules and compiles the topologies.
+Reading 100,000 flows takes almost a second. Connecting early lets the daemon import its modules and compile
+the topologies while it waits for the flows.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from vswitchctl.reconcile.flow_replica import FlowReplica
 from vswitchctl.settings import Settings
 
 DELETED_FLOW_COUNTERS_FILE = "former-counts.json"
-"""The name of the file that preserves the counters of deleted flows.
+"""The daemon saves the packet and byte counters of deleted flows in this file.
 
-The file is in `settings.run_dir`, so a reboot clears it together with the switch's own counters.
+The file is in `settings.run_dir`, so a reboot resets the saved counters, as it resets all flow counters.
 """
 
 
@@ -39,8 +39,8 @@ class Switch:
     def __init__(self, settings: Settings, *, served: bool = True) -> None:
         """Open the connections to Open vSwitch.
 
-        Clean-up code passes `served=False`, which disables flow prefetching, event recording and packet-in
-        handling.
+        Pass `served=False` if you only need to delete networks. The object then does not prefetch flows,
+        record events or handle packet-in messages.
         """
         self._served = served
         self.place = OvsLocator(settings)
@@ -67,13 +67,12 @@ class Switch:
             self.replica = FlowReplica(self.openflow)
 
     def hand_over(self, on_change: Callable[[str | None], None]) -> None:
-        """Start reporting changes in Open vSwitch to the reconcile loop.
+        """Register the reconcile loop's callback for future changes in Open vSwitch.
 
-        `on_change` receives the bridge's name if flows change, and None if OVSDB changes. Earlier changes are
-        not reported, because the loop starts with a full check.
+        The callback receives a bridge name if flows change, and None if OVSDB changes. The loop finds earlier
+        changes by itself, because it checks everything when it starts.
 
-        After this call, the loop's thread controls the flow cache, and this object no longer prefetches
-        flows.
+        After this call, only the loop's thread may update the flow cache.
         """
         with self._lock:
             self._on_change = on_change

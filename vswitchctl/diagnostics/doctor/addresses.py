@@ -42,12 +42,10 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 def find_unreachable_addresses(
     local: Topology, devices: Mapping[str, Device], kernel: set[str]
 ) -> Iterator[UnreachableAddresses]:
-    """Yield a warning for each bridge or uplink that has an unreachable IP address of the host.
+    """Warn about host IP addresses that are assigned to a device that receives no packets.
 
-    An address on a bridge's internal device is unreachable, because vswitchctl sends no frames there. An
-    address on an uplink is unreachable if the kernel datapath takes all of the uplink's frames.
-
-    `kernel` names the bridges that use the kernel datapath.
+    For example, vswitchctl sends no frames to a bridge's internal device. Likewise, the kernel datapath
+    intercepts all frames of an uplink NIC. `kernel` lists the bridges that use this datapath.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:

@@ -1,8 +1,7 @@
-"""Report the VMs that start unprotected when the host boots.
+"""Report the VMs that start at boot before their ACLs are in effect.
 
-libvirtd accepts no client until it has started all VMs with autostart (daemonRunStateInit in
-src/remote/remote_daemon.c). The daemon therefore cannot connect these VMs to their bridges earlier,
-regardless of the order in which the services start.
+Changing the start order of the services does not help. libvirtd starts its autostart VMs before it lets any
+client connect, including vswitchctl (daemonRunStateInit in src/remote/remote_daemon.c).
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from vswitchctl.model.views.doctor import FindingView
 def autostart_findings(
     intent: Intent, domains: ObservedDomains, missing_hooks: Sequence[str]
 ) -> Iterator[FindingView]:
-    """Yield a warning for each NIC that can send traffic at boot before Open vSwitch filters the traffic."""
+    """Warn about each VM NIC that can send unfiltered traffic while the host boots."""
     for name, stored in intent.items():
         topology = stored.topology
         nics = [
@@ -52,9 +51,9 @@ def autostart_findings(
 
 
 def _describe_exposure(vm: VmNic, missing_hooks: Sequence[str]) -> tuple[str, str] | None:
-    """Describe what a VM can reach at boot before its ACLs apply, and how to prevent this access.
+    """Describe what a VM can access while the host boots and the ACLs are not yet installed.
 
-    Return None if the VM's NIC cannot reach anything.
+    Return (description, suggested fix), or None if the VM is isolated during that time.
     """
     nic = vm.nic
     if vm.own_network is None:

@@ -11,7 +11,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 
 
 def boot_findings(loop: LoopHandle) -> Iterator[FindingView]:
-    """Yield a warning if the host shares a NIC with a bridge and the boot service is not enabled."""
+    """Warn if the host may be unreachable after a reboot because a systemd unit is not enabled."""
     nics = sorted(loop.snapshot().last_pass.desired.netlink.host_ports)
     if nics and lacks_boot_service():
         yield FindingView(

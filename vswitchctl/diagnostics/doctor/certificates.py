@@ -12,7 +12,7 @@ from vswitchctl.plurals import counted
 SECONDS_PER_DAY = 86400
 
 EXPIRY_WARNING_DAYS = 30
-"""The warning starts this many days before a certificate expires, so that a monthly check is sufficient."""
+"""Warn this many days before a certificate expires. A monthly check then notices it in time."""
 
 _finding = partial(FindingView, area="certificates", check="certificates")
 
@@ -59,7 +59,7 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
             else f"to replace the CA, run: {command} rotate"
         )
     else:
-        from vswitchctl.pki.authority import address_options  # The cryptography package is slow to import.
+        from vswitchctl.pki.authority import address_options  # Defer the slow cryptography import.
 
         issue = f"issue {certificate.host}{address_options(certificate.host, certificate.names)}"
         remedy = (

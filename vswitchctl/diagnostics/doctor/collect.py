@@ -104,9 +104,9 @@ class Doctor:
         if switch_stopped:
             return *self._host_findings(), *compile_findings(loop), *hang_findings(loop)
         try:
-            with loop.paused():  # Wait until the current reconcile pass ends or is reported as hanging.
+            with loop.paused():  # Wait for the running reconcile pass to finish or time out.
                 pass
-        except Unreachable:  # The reconcile loop hangs, so read the host's state over new connections.
+        except Unreachable:  # If the reconcile loop hangs, check the host without using the loop.
             host_findings = diagnose_without_daemon(self._settings, "", has_health=True)
             return *hang_findings(loop), *compile_findings(loop), *host_findings
         host_findings = (
@@ -140,7 +140,7 @@ class Doctor:
         )
         for hooks in load_hooks(DoctorHooks).values():
             for check in hooks.switch_checks:
-                with suppress(Unreachable):  # An unreachable switch is reported separately.
+                with suppress(Unreachable):  # Another check reports that the switch is unreachable.
                     yield from check(host)
 
     def _check_refused_flows(self) -> tuple[FindingView, ...]:
@@ -171,8 +171,8 @@ class Doctor:
     def _count_foreign_flows(self, bridge: str) -> int:
         """Count the flows that other programs added to a bridge.
 
-        Most flows are counted in the daemon's flow cache. The tables of learned flows are read directly from
-        the switch, because the cache receives no updates for these tables.
+        The daemon does not keep an up-to-date copy of learned flows, so their tables are read from the
+        switch.
         """
         foreign = self._loop.flows(bridge).foreign
         learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
@@ -249,7 +249,7 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
 
 @contextmanager
 def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
-    """Catch and record an error while reading host data, so that `doctor` reports a skipped check."""
+    """Catch a read error and store it in `unknown`. `vswitchctl doctor` reports it later."""
     try:
         yield
     except (VswitchctlError, OSError) as error:
@@ -291,7 +291,7 @@ def host_facts(settings: Settings, reads: FactSources, daemon: str, *, ping_host
     with _record_read_error(unknown, "permissions"):
         files += _read_file_facts(settings)
     with _record_read_error(unknown, "certificates"):
-        from vswitchctl.pki.authority import certificate_facts  # The cryptography package is slow to import.
+        from vswitchctl.pki.authority import certificate_facts  # Defer the slow cryptography import.
 
         certificates += certificate_facts(settings)
     services = {

@@ -15,10 +15,10 @@ from vswitchctl.model.views.doctor import FindingView
 
 
 class HostCheck(NamedTuple):
-    """One check of `vswitchctl doctor`. It examines previously collected data and performs no I/O.
+    """One check of `vswitchctl doctor`. It examines a snapshot of the host and performs no I/O.
 
-    Checks with a lower `order` are reported first. Set `is_covered_by_health` if the daemon's health monitor
-    detects the same problems. The check is then skipped while the monitor is available.
+    The output is sorted by `order`. To avoid duplicate reports, set `is_covered_by_health` if the daemon's
+    health monitor detects the same problems.
     """
 
     run: Callable[[HostFacts], Iterable[FindingView]]
@@ -46,14 +46,14 @@ class DoctorHooks(Hooks):
 
     checks: tuple[HostCheck, ...] = ()
     switch_checks: tuple[Callable[[RunningHost], Iterable[FindingView]], ...] = ()
-    """These checks query Open vSwitch and may raise Unreachable. They run only inside the daemon."""
+    """The daemon runs these checks against the live Open vSwitch. They may raise Unreachable."""
     ping_sizes: Callable[[Intent, str], Mapping[str, int]] = lambda _intent, _host: {}
-    """This hook returns the addresses that `vswitchctl doctor` should ping, each with a packet size.
+    """This hook tells `vswitchctl doctor` what to ping. It returns {address: packet size}.
 
-    Checks find the ping results in `HostFacts.echoes`.
+    The ping results are stored in `HostFacts.echoes`.
     """
     protected_bridges: Callable[[Intent, str], Mapping[str, Owner]] = lambda _intent, _host: {}
-    """This hook lists Linux bridges, such as libvirt's, through which VMs could reach the host.
+    """This hook lists the Linux bridges that need a packet filter to keep VMs away from the host.
 
-    `vswitchctl doctor` checks that each of these bridges has a packet filter.
+    `vswitchctl doctor` checks that the filters are installed.
     """

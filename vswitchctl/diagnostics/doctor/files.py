@@ -38,9 +38,9 @@ def _check_permissions(file: FileFact) -> FindingView | None:
             check="permissions", level="error", found=f"{file.path} belongs to user {file.uid}",
             remedy=f"change the owner: chown root {file.path}",
         )  # fmt: skip
-    # Non-root users must not be able to read the database files.
-    # A readable socket is harmless, because connecting requires write permission (unix(7)).
-    # A readable directory is harmless, because its files have their own permissions.
+    # Warn if users other than root can read a database file.
+    # Allow read access to sockets, because connecting requires write permission (unix(7)).
+    # Allow read access to directories, because each file has its own permissions.
     level = (
         "error"
         if mode & NON_OWNER_WRITE_BITS

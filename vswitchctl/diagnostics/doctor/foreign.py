@@ -60,7 +60,7 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
             check="mirrors",
             level="error" if is_error else "warning",
             found=effect,
-            # In Open vSwitch 3.1, active datapath flows keep mirroring after the mirror is removed.
+            # Purge the datapath flows, or Open vSwitch 3.1 keeps using the deleted mirror.
             remedy="remove the mirror and the cached datapath flows: "
             f"ovs-vsctl remove Bridge {mirror.bridge} mirrors {mirror.uuid} && ovs-appctl revalidator/purge",
             topology=owner.topology if owner else "",
@@ -70,11 +70,10 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
-    """Describe a port mirror's effect, and return whether it breaks connectivity or isolation.
+    """Return a description of a port mirror's effect, and whether that effect is harmful.
 
-    A mirror's output port no longer carries normal traffic. A mirror's output VLAN floods the copies to every
-    port that trunks the VLAN, and all vswitchctl ports trunk all VLANs. See the table Mirror in
-    ovs-vswitchd.conf.db(5).
+    Mirroring to a port blocks the normal traffic of that port. Mirroring to a VLAN leaks packets to all
+    vswitchctl ports, because they are trunk ports. See the table Mirror in ovs-vswitchd.conf.db(5).
     """
     label = f"'{mirror.name}'" if mirror.name else mirror.uuid
     name = f"{label} on bridge {mirror.bridge}"

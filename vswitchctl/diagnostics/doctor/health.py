@@ -23,9 +23,9 @@ CHECKS: Final[Mapping[PartKind, tuple[Area, str]]] = {
     "vm-interface": ("libvirt", "interfaces of VMs"),
     "vm-name": ("libvirt", "names of VMs"),
 }
-"""The headings under which `vswitchctl doctor` prints the health of uplinks, tunnels and so on.
+"""The heading for each kind of component, such as tunnels, in the output of `vswitchctl doctor`.
 
-A component is omitted here if `vswitchctl doctor` has a more detailed check for it.
+Components that have a dedicated `doctor` check are not listed.
 """
 
 

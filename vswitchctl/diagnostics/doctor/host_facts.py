@@ -42,7 +42,10 @@ _TIME_ERROR = 5
 """adjtimex(2) returns this value if the clock is not synchronised."""
 
 _TIMEX_SIZE = 208
-"""This value is sizeof(struct timex) from linux/timex.h. A zeroed struct makes adjtimex(2) read-only."""
+"""The size in bytes of struct timex (linux/timex.h).
+
+If the struct is filled with zeros, adjtimex(2) reads the clock's state without changing it.
+"""
 
 
 def kernel_facts() -> KernelFacts:
@@ -129,14 +132,14 @@ def device_mtus(names: Collection[str]) -> dict[str, int]:
 def _read_mtus(asking: socket.socket, names: Iterable[str]) -> Iterator[tuple[str, int]]:
     for name in names:
         request = struct.pack("16sI12x", name.encode()[:15], 0)
-        with contextlib.suppress(OSError):  # The topology's status already reports a missing device.
+        with contextlib.suppress(OSError):  # Skip a missing device. Another check reports it.
             yield name, struct.unpack_from("16xI", fcntl.ioctl(asking, _SIOCGIFMTU, request))[0]
 
 
 def absent_addresses(settings: Settings) -> dict[str, str]:
-    """Return the configured listen addresses that this host does not have, by setting name.
+    """Find the configured listen addresses that are not assigned to any interface of this host.
 
-    For example, an address is missing until the host has received its DHCP lease.
+    This can happen while the host waits for a DHCP lease. The result is keyed by setting name.
     """
     listen_settings = {"api_listen": settings.api_addresses, "peer_listen": settings.peer_listen.split()}
     absent = {
@@ -151,7 +154,7 @@ def _parse_address(text: str) -> str:
     for address in (text, text.rpartition(":")[0]):
         with contextlib.suppress(ValueError):
             return str(ip_address(address.removeprefix("[").removesuffix("]")))
-    return ""  # The daemon itself rejects an invalid listen address.
+    return ""  # Ignore an invalid listen address, because the daemon reports it at startup.
 
 
 def _is_absent(address: str) -> bool:

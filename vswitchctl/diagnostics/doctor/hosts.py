@@ -18,16 +18,16 @@ Synchronised clocks differ only by milliseconds, but a busy host can be slow to 
 """
 
 ID_DIGITS: Final = 4
-"""Messages shorten a cluster's UUID to this many digits.
+"""Messages show only this many digits of a database cluster's UUID.
 
-The log of ovsdb-server and `vswitchctl db status` shorten member IDs to the same length.
+ovsdb-server and `vswitchctl db status` abbreviate IDs in the same way.
 """
 
 
 def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
-    """Report hosts that use separate databases or whose clocks differ.
+    """Report split brain and clock skew between the hosts.
 
-    `asked` and `answered` are the local times before and after the other hosts reported their clocks.
+    `asked` is the time at which the hosts were queried, and `answered` is the time at which they had replied.
     """
     views = tuple(hosts)
     text = describe_split_brain({view.name: (view.database, view.address) for view in views})
@@ -43,10 +43,10 @@ SPLIT_REMEDY: Final = (
     "cluster. Then run this command on each member of the other cluster: vswitchctl db join --replace "
     "ADDRESS MEMBER"
 )
-"""The advice that is shown if the hosts use two separate database clusters (split brain).
+"""The instructions for merging two database clusters after a split brain.
 
-The user must apply the topology files to the surviving cluster first. Otherwise, a joining host would delete
-its networks, because their topologies would be missing.
+The order of the steps matters. When a host joins a cluster, the host deletes every network that the cluster
+does not know. The user must therefore apply the topology files first.
 """
 
 
@@ -75,8 +75,8 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
 def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
     """Group the hosts by the UUID of their database cluster. Omit hosts whose cluster is unknown.
 
-    The argument has the form {host name: (database, host address)}. The database is given as a cluster UUID,
-    or as a server address if the host is only a database client.
+    The argument is {host name: (database, host address)}. For a cluster member, `database` is the cluster's
+    UUID. For a client, `database` is the address of its server.
     """
     clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)

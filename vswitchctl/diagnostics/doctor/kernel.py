@@ -45,8 +45,8 @@ def _node_kinds(intent: Intent) -> set[str]:
 def _has_linux_bridges(facts: HostFacts) -> bool:
     """Check whether the topologies need Linux bridges.
 
-    A topology can declare a Linux bridge. VMs on the userspace datapath also use Linux bridges (see
-    `checksum_detour.py`).
+    They do if they declare a Linux bridge, or if they run VMs on the userspace datapath. `checksum_detour.py`
+    explains the second case.
     """
     kinds = _node_kinds(facts.intent)
     userspace = any(
@@ -56,7 +56,7 @@ def _has_linux_bridges(facts: HostFacts) -> bool:
 
 
 def _required_modules(facts: HostFacts) -> set[str]:
-    needed = {"veth", "tun"}  # ovs-vswitchd creates a TUN/TAP device for each userspace bridge.
+    needed = {"veth", "tun"}  # ovs-vswitchd needs the tun module to create userspace bridges.
     if _has_linux_bridges(facts):
         needed.add("bridge")
     if any(bridge.owner is not None and bridge.datapath == "system" for bridge in facts.switch.bridges):

@@ -11,7 +11,7 @@ from vswitchctl.settings import PREFIX
 
 
 def findings(facts: HostFacts) -> Iterator[FindingView]:
-    """Report crash-looping processes, a stopped supervisor, and listen addresses that the host lacks."""
+    """Report processes that keep crashing, a stopped supervisor, and unusable listen addresses."""
     for name, (problem, log) in sorted(facts.restarts.items()):
         yield FindingView(
             area="daemon", check=name, level="error", found=problem,

@@ -1,4 +1,4 @@
-"""Report the devices and services through which an endpoint could bypass the OpenFlow tables."""
+"""Report missing safeguards that would let a VM or a namespace bypass the OpenFlow rules."""
 
 from __future__ import annotations
 

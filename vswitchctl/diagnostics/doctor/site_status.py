@@ -1,4 +1,4 @@
-"""Combine health reports, sync status and `doctor` errors into one status for all hosts."""
+"""Summarise the faults and configuration errors of all hosts in one status report."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from vswitchctl.model.views.status import ProblemView, StatusView
 SEVERITIES: Final = ("down", "degraded", "unknown")
 
 SWITCH_CHECKS: Final = frozenset({"ovs-vswitchd", "Open vSwitch database"})
-"""These `doctor` checks report the same Open vSwitch failures as the health monitor."""
+"""The `vswitchctl doctor` checks that duplicate the daemon's health check of Open vSwitch."""
 
 
 def site_status(
@@ -64,7 +64,7 @@ def site_status(
 def _links_of_faulty_vms(
     parts: Iterable[PartView], faults: Iterable[HealthView]
 ) -> set[tuple[str, str, str]]:
-    """Return the links that are not in sync because they are connected to a faulty VM interface."""
+    """Return the links that connect to a faulty VM interface and are not in sync."""
     ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
     return {
         (part.host, part.topology, status.entity)
@@ -79,9 +79,9 @@ def _links_of_faulty_vms(
 def _sync_problems(
     parts: Iterable[PartView], faulty_entities: Set[tuple[str, str, str]]
 ) -> Iterator[ProblemView]:
-    """Report the configuration that a host could not apply.
+    """Report the topologies that a host could not apply.
 
-    Skip a topology if the health monitor already reports a fault for every affected object.
+    Omit problems that a health check has already reported.
     """
     parts_by_reason: dict[tuple[str, Status, str], list[PartView]] = defaultdict(list)
     for part in parts:
@@ -90,7 +90,7 @@ def _sync_problems(
             (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
         )
         if part.status is not Status.IN_SYNC and not is_explained:
-            # If a host's state is out of date, report the problem once and not for every topology.
+            # Report a stale host only once, instead of once for each of its topologies.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():

@@ -15,7 +15,7 @@ from vswitchctl.model.state.resources import OWNER_KEY, Owner, parse_owner
 from vswitchctl.time_scale import scaled
 
 REPLY_TIMEOUT = scaled(3.0)
-"""This timeout is short, because a user is waiting and a working Open vSwitch replies immediately."""
+"""The timeout in seconds for a reply from Open vSwitch. It is short because a user is waiting."""
 
 COLUMNS = {
     "Open_vSwitch": ("ovs_version", "other_config", "external_ids", "manager_options", "dpdk_initialized"),
@@ -81,8 +81,8 @@ def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
         for uuid in as_list(bridge["mirrors"]):
             mirror = mirrors[uuid]
             # Open vSwitch ignores a mirror's output_vlan if the mirror has an output port.
-            # Open vSwitch ignores the whole mirror if the output port is on another bridge.
-            # See mirror_configure in vswitchd/bridge.c for how Open vSwitch chooses a mirror's output.
+            # Open vSwitch ignores a mirror whose output port belongs to another bridge.
+            # This code chooses the mirror's output like mirror_configure() in vswitchd/bridge.c.
             output = ports.get(_optional_text(mirror["output_port"]))
             yield MirrorFact(
                 bridge["name"],

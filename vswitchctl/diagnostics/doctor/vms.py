@@ -1,4 +1,4 @@
-"""Report VMs that were renamed, have a duplicate MAC address, or are unprotected."""
+"""Report VMs that were renamed, have a duplicate MAC address, or bypass their libvirt filters."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _finding = partial(FindingView, area="libvirt", level="warning")
 
 
 LearnedMacPorts = Mapping[str, Mapping[str, str]]
-"""The learned MAC tables of the Linux bridges: `table[bridge][mac]` is the name of a port.
+"""`table[bridge][mac]` is the port on which a Linux bridge learned a MAC address.
 
 Ports that vswitchctl manages are omitted.
 """

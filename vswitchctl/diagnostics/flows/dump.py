@@ -10,10 +10,10 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 
 
 class SharedFlowReader:
-    """Dumps the flows of a bridge, and lets concurrent callers share one running dump.
+    """Dumps the flows of a bridge. Concurrent callers share one dump, but nothing is cached.
 
-    A caller shares a running dump only if the dump is still up to date. To detect changes, this class
-    compares version stamps from the callback `moment`. Finished dumps are not cached.
+    The callback `moment` returns a version of the switch's state. If the version has changed since the
+    running dump began, the caller gets a new dump.
     """
 
     def __init__(self, read: Callable[[str], FlowDump], moment: Callable[[], Hashable]) -> None:
@@ -40,7 +40,7 @@ class SharedFlowReader:
         try:
             entry[1].set_result(self._read(bridge))
         except BaseException as error:  # noqa: BLE001
-            # `Future.result` raises the error in every waiting caller.
+            # Pass the exception to all threads that are waiting for this flow dump.
             entry[1].set_exception(error)
         finally:
             with self._lock:

@@ -36,7 +36,7 @@ class Scope:
 class HostNames:
     """Translates between names and numeric IDs, such as port numbers and VLAN tags, on one host.
 
-    The field `towards` holds the name of the remote bridge for each tunnel port.
+    `towards` maps each tunnel port to the bridge at the other end of the tunnel.
     """
 
     intent: Intent
@@ -79,7 +79,7 @@ class HostNames:
 
     @cached_property
     def lans(self) -> Mapping[str, LanPaths]:
-        """Return the forwarding paths across physical LANs, for each topology that has uplinks."""
+        """Return a `LanPaths` object for each topology that is connected to a physical LAN."""
         return {
             name: LanPaths(stored)
             for name, stored in self.intent.items()
@@ -127,7 +127,7 @@ class HostNames:
 
     @cached_property
     def port_owners(self) -> Mapping[tuple[str, int], Owner]:
-        """Map each (bridge, OpenFlow port) to the topology object, such as a link, that needs the port."""
+        """Map each (bridge, OpenFlow port) to the port's owner in the topology, such as a link."""
         return {
             (key.bridge, self.ofports[key]): spec.owner
             for key, spec in self.ports.items()
@@ -152,7 +152,7 @@ class HostNames:
         for (bridge, number), end in self.behind.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
-            # Only the patch ports of VLAN subinterfaces belong to an interface instead of a link.
+            # If an interface owns the port, the port is the patch port of a VLAN subinterface.
             if owner.entity.startswith("interfaces/"):
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
@@ -193,10 +193,9 @@ class HostNames:
         return self.bridges[name]
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
-        """Find the interface that uses a conntrack zone. Return None if the zone is unknown.
+        """Return (interface, 0) for the interface that uses a conntrack zone, or None if it is unused.
 
-        The result has the form (interface, ACL rule number). The rule number is always 0, because a zone does
-        not identify a rule.
+        The 0 means "no specific ACL rule".
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
@@ -213,7 +212,7 @@ class HostNames:
         stored = self.intent.get(owner.topology)
         return None if stored is None else stored.source(owner.entity, rule)
 
-    # The following public methods look up a name. They raise NotFound if the name does not exist.
+    # The lookup methods below raise NotFound for an unknown name.
 
     def topology(self, name: str) -> Stored:
         if name not in self.intent:

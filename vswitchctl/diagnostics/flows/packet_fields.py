@@ -48,10 +48,10 @@ def parse_headers(text: str) -> Headers:
 
 
 def split_in_port(text: str) -> tuple[str, str]:
-    """Return a packet description without its in_port field, and the value of in_port.
+    """Split a match such as 'in_port=eth0,tcp' into the other fields ('tcp') and the port ('eth0').
 
-    The value may be a device name, which the field parser would reject. Raise UserError if the description is
-    too long.
+    The port is split off because the match parser does not accept device names. Raise UserError if the text
+    is too long.
     """
     if len(text) > MAX_TEXT_LENGTH:
         raise UserError(

@@ -1,8 +1,7 @@
 """Find the flows that a packet hits: the matching flow with the highest priority in each table.
 
-The packet's registers and ingress port are usually unknown. The result therefore contains every flow that the
-packet could hit, depending on the unknown fields. A matching flow is omitted only if a flow of higher
-priority would always win.
+Some fields of the packet are usually unknown, such as its ingress port. The result then includes the winning
+flow for every possible value of these fields.
 """
 
 from __future__ import annotations
@@ -34,9 +33,9 @@ The clause number, the number of clauses and the conjunction ID follow.
 
 
 class _Clause(NamedTuple):
-    """A flow that is one clause of a conjunctive match (ovs-fields(7)).
+    """A flow with a `conjunction` action (ovs-fields(7)).
 
-    A packet never hits such a flow directly.
+    It defines one condition of a larger match and does not forward packets itself.
     """
 
     number: int
@@ -46,7 +45,7 @@ class _Clause(NamedTuple):
 
 
 def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownFields) -> frozenset[FlowKey]:
-    """Return the flows that a packet with the known fields may hit, usually one flow per table."""
+    """Return the flows that a packet may hit. `known` holds the packet's known header values."""
     matching_flows = [(key, value) for key, value in flows if would_match(key[3:], known)]
     known_bits = {field: _known_bit_mask(field, known) for field in known}
     clauses = defaultdict[tuple[int, int], list[_Clause]](list)
@@ -68,7 +67,7 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
         if conjunctive and len({clause_flow.number for clause_flow in matching_clauses}) < (
             matching_clauses[0].of if matching_clauses else 1
         ):
-            continue  # Skip this conjunctive flow, because the packet fails at least one of its clauses.
+            continue  # A conjunctive flow matches only if the packet satisfies all of its clauses.
         candidates.append(key)
         if not conjunctive or _satisfies_all_clauses(matching_clauses, priority(key), open_matches):
             shadowing.add(key, open_matches)
@@ -107,9 +106,9 @@ class _ShadowIndex:
 
 
 def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
-    """Check whether the given packet fields satisfy every clause of an OVS conjunctive match.
+    """Check whether the fields in `wants` satisfy every clause of an OVS conjunctive match.
 
-    Each clause is a flow. Only flows whose priority equals `level` count.
+    Only the clauses with the OpenFlow priority `level` are considered.
     """
     met = {
         clause_flow.number: clause_flow.of
@@ -128,18 +127,18 @@ def _decode_match(key: FlowKey) -> FieldMatches:
 
 
 def _match_on_unknown_bits(wants: FieldMatches, certain: Mapping[int, int]) -> FieldMatches:
-    """Return the conditions of a flow's match that depend on unknown bits of the packet.
+    """Remove the packet's known bits from a flow's match, and return the rest of the match.
 
-    For example, if only the packet's headers are known, a condition on a register remains.
+    For example, if the packet is known to be TCP, 'tcp,reg0=5' becomes 'reg0=5'.
     """
     open_bits = ((field, value, mask & ~certain.get(field, 0)) for field, (value, mask) in wants.items())
     return {field: (value & mask, mask) for field, value, mask in open_bits if mask}
 
 
 def _known_bit_mask(field: int, known: KnownFields) -> int:
-    """Return a mask of the bits of a packet field whose values are certain.
+    """Return a mask of the known bits of a packet field.
 
-    If the field has several possible values, a bit is certain only if all of these values agree on it.
+    For example, if the field is either 0b10 or 0b11, every bit except the lowest is known.
     """
     parts = known[field]
     return reduce(and_, (alternative.mask for alternative in parts)) & ~reduce(

@@ -19,10 +19,11 @@ class LanPaths:
         self._paths: dict[str, Forwarding] = {}
 
     def beyond(self, uplink: str, vid: int | None, mac: str) -> Iterator[tuple[str, str]]:
-        """Yield the (bridge, uplink) pairs that receive a frame sent from `uplink` to `mac`.
+        """Yield each (bridge, uplink) that receives a frame sent over the physical LAN from `uplink`.
 
-        `vid` is the VLAN tag of the frame. A physical switch learns MAC addresses, so a frame for a declared
-        endpoint arrives at only one uplink. An undeclared MAC address is assumed to be outside the topology.
+        The frame has the VLAN tag `vid` and the destination `mac`. The LAN is assumed to have learned all MAC
+        addresses, so it does not flood unicast frames. A MAC address that the topology does not list is
+        assumed to belong to an external machine.
         """
         network = self._network(uplink, vid)
         lans: Mapping[str, str] = self._links.lans.get(network or "", {})
@@ -45,12 +46,12 @@ class LanPaths:
                 yield bridge, peer_uplink
 
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
-        """Return the (bridge, uplink) pair of each remote host that may perform NAT for a frame.
+        """Return the (bridge, uplink) of each remote gateway host that could apply NAT to a frame.
 
-        Only the active gateway host performs NAT. That role can move, so the list includes every candidate.
+        Standby gateways are included, because they can become active at any time.
 
-        The list is empty if the frame is not addressed to the active gateway host. It is also empty if the
-        peer outside the NAT is not a declared endpoint.
+        The frame must be addressed to the NAT gateway, and its external IP address must belong to an endpoint
+        in the topology. Otherwise the list is empty.
         """
         topology, network = self._topology, self._network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())

@@ -34,7 +34,7 @@ FlowTest = Callable[[FlowKey, bytes], bool]
 """A `FlowTest` is a filter function that returns true if an encoded flow matches the query."""
 
 MAX_CACHED_TEXTS = 4096
-"""A query translates flow actions into readable text, and caches at most this many translations."""
+"""The maximum number of entries in the cache of readable descriptions of flow actions."""
 
 _OWNER_MASK = cookies.without_rule((1 << 64) - 1)
 
@@ -43,9 +43,9 @@ DEFAULT_RATE_WINDOW = 1.0
 
 
 class FoundFlow(NamedTuple):
-    """A flow that matches a query.
+    """A flow in the result of a query.
 
-    If the query compares installed flows with desired flows, `drift` names the kind of difference.
+    `drift` says how the flow differs from the desired state, if the query asked for a comparison.
     """
 
     bridge: str
@@ -54,7 +54,7 @@ class FoundFlow(NamedTuple):
 
 
 Rates = Mapping[tuple[str, FlowKey], CountedFlow]
-"""`Rates` holds an earlier reading of each flow's counters, for computing packet and byte rates."""
+"""`Rates` holds the previous counters of each flow, from which traffic rates are calculated."""
 
 
 class Selection:
@@ -101,8 +101,8 @@ class Selection:
     def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
         """Return a function that checks whether a flow of this bridge matches the query.
 
-        A query can ask which flows a packet would hit. For that, pass all flows of the bridge as `flows`.
-        Without `flows`, priorities are ignored, and every flow that matches the packet is accepted.
+        If the query describes a packet, pass all flows of the bridge in `flows`. The function can then reject
+        flows that are shadowed by a flow of higher priority.
         """
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
@@ -123,9 +123,9 @@ class Selection:
         return _combine_tests(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
-        """Return the cookie prefixes (6 bytes each) that a flow can have if it matches the query.
+        """Return the 6-byte cookie prefixes that the query selects, or None if it allows any cookie.
 
-        The caller can skip flows with any other prefix. None means that the query does not restrict cookies.
+        The caller can use the prefixes to skip other flows quickly.
         """
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_cookie_prefixes(scope) for scope in scopes]
@@ -197,7 +197,7 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
     marks, acls = {mark for rule, mark in rules if rule == number}, {mark[:6] for _, mark in rules}
-    # In a router, a rule number can refer to a route, a floating IP or a port forward.
+    # Match the route, the floating IP and the port forward that have the requested number.
     numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
     rule_bytes = {
         rule_id.to_bytes(cookies.RULE_BITS // 8, "big")
@@ -387,7 +387,7 @@ class FlowViewer:
         return self._words[key]
 
     def _learned_from(self, bridge: str, actions: str) -> Owner | None:
-        """Return the topology object, such as a link, through which the switch learned a MAC address."""
+        """Return the owner, such as a link, of the port on which a MAC address was learned."""
         port = _LEARNED_PORT.search(actions)
         return None if port is None else self.names.port_owners.get((bridge, int(port[1], 0)))
 

@@ -67,9 +67,9 @@ class MaskedValue(NamedTuple):
 
 
 KnownFields = Mapping[int, tuple[MaskedValue, ...]]
-"""`KnownFields` maps each field to the values that the field may have in a packet.
+"""`KnownFields` maps each header field of a packet to its possible values.
 
-The key is the OXM class and number of the field, as in `fields.BY_HEADER`.
+A field is identified by its OpenFlow OXM class and field number.
 """
 
 
@@ -116,7 +116,7 @@ _CONNTRACK_SOURCE_FIELDS = {
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),
 }
-"""Conntrack fills each ct_* field from these headers of a connection's first packet."""
+"""This table maps each conntrack field to the packet headers from which its value is copied."""
 
 
 def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
@@ -133,9 +133,9 @@ def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
 def _restrict_field(
     fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
 ) -> None:
-    """Restrict a header field to the values listed in `parts`.
+    """Intersect the possible values of a header field with the values in `parts`.
 
-    Raise UserError if an earlier restriction has already excluded all of these values.
+    Raise UserError if no value remains.
     """
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(

@@ -1,6 +1,6 @@
-"""Build cause IDs, which are the strings that link a fault to its root cause.
+"""Build the ID strings of root causes, such as 'dhcp:hv1:lab/red' for a stopped DHCP server.
 
-For example, the report of an unreachable VM can name a stopped DHCP service by its cause ID.
+A health report uses these IDs to refer to the failure that caused its fault.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ from vswitchctl.model.views.health import host_cause, switch_cause, uplink_cause
 
 
 def host_causes(host: str) -> tuple[str, ...]:
-    """Return the IDs of the root causes that can stop a host from forwarding traffic."""
+    """Return the root cause IDs for a failed host and for a failed Open vSwitch on that host."""
     return host_cause(host), switch_cause(host)
 
 
 def uplink_causes(topology: Topology, host: str, uplink: str) -> tuple[str, ...]:
-    """Return the IDs of the root causes that can stop a host's uplink from carrying traffic."""
+    """Return the root cause IDs for a failure of an uplink, of its host, or of Open vSwitch."""
     return *host_causes(host), uplink_cause(host, topology.name, f"nodes/{uplink}")
 
 
 def dhcp_cause(host: str, topology: str, network: str) -> str:
-    """Return the root cause ID for the faults that result from a network's stopped DHCP service."""
+    """Return the root cause ID that means "the DHCP server of this network has stopped"."""
     return f"dhcp:{host}:{topology}/{network}"
 
 

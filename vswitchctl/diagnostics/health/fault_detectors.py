@@ -1,7 +1,7 @@
 """Define the interface of fault detectors, which check a switch for faults such as loops.
 
-A switch keeps the signs of a fault only for a limited time. The daemon therefore runs the detectors
-periodically and records each fault as an event. `vswitchctl doctor` runs the same detectors.
+The evidence on the switch, such as learned MAC addresses, expires. The daemon therefore runs the detectors
+periodically and logs each fault. `vswitchctl doctor` also runs them.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ The first item names the kind of fault, so the keys of different detectors canno
 
 
 class LastingFault(NamedTuple):
-    """A fault that causes one event when it starts and another event when it ends.
+    """An ongoing fault. The daemon logs one event when it starts and another when it ends.
 
-    `gauge` names a metric whose value is 1 while the fault lasts.
+    `gauge` is the name of a metric that is 1 while the fault lasts.
     """
 
     start_event: NewEvent
@@ -37,19 +37,19 @@ class Detection:
     """The result of one run of a fault detector."""
 
     events: Mapping[FaultKey, NewEvent] = field(default_factory=dict)
-    """`events` holds the event to log for each detected fault. The daemon suppresses repeated events."""
+    """`events` maps each detected fault to an event. The daemon logs the events without duplicates."""
     lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
     findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """Return the errors and warnings that `vswitchctl doctor` shows for the detected faults.
+    """This callback converts the detected faults to errors and warnings for `vswitchctl doctor`.
 
-    The argument holds the errors and warnings that `doctor` has found so far.
+    It receives the results of the earlier `doctor` checks.
     """
     suspects: frozenset[Hashable] = frozenset()
-    """`suspects` holds the suspected fault locations, which must be tested with a probe packet."""
+    """`suspects` lists the possible faults that a probe packet still has to confirm."""
     probe: Callable[[], None] = lambda: None
-    """Send probe packets to the suspected fault locations.
+    """This callback sends probe packets to confirm suspected faults.
 
-    The daemon then runs the detector again before it records any event.
+    After the call, the daemon runs the fault detector again and only then logs the faults.
     """
 
 

@@ -22,7 +22,7 @@ from vswitchctl.settings import Settings
 
 @dataclass(frozen=True, slots=True)
 class HealthSources:
-    """The drivers and services that give health checks access to the state of the host."""
+    """The drivers and services from which health checks read the state of the host."""
 
     settings: Callable[[], Settings]
     loop: LoopHandle
@@ -45,9 +45,9 @@ class FeatureHealth:
 
 @dataclass(frozen=True)
 class HealthHooks(Hooks):
-    """The hook with which a feature creates its health checks.
+    """Registers a factory function, `create`, that builds the health checks of a feature.
 
-    The daemon calls `create` once at startup. `create` must not perform any I/O.
+    The daemon calls the function once at startup. The function must not perform any I/O.
     """
 
     module: ClassVar[str] = "health"

@@ -31,7 +31,7 @@ OBSERVATION_TIMEOUT: Final = scaled(3.0)
 class _Observation:
     """One run of a health check.
 
-    `pass_number` identifies the last reconcile pass before the check started.
+    `pass_number` is the number of the latest reconcile pass at the start of the run.
     """
 
     pass_number: int
@@ -100,7 +100,7 @@ def _observe(observer: Observer, snapshot: HealthSnapshot, observation: _Observa
 
 
 def _fill_in_defaults(view: HealthView, snapshot: HealthSnapshot) -> HealthView:
-    """Fill in the host, the line of the topology file and a default cause ID in a health report."""
+    """Fill in the `host`, `source` and `cause` fields of a health report if they are empty."""
     stored = snapshot.intent.get(view.topology)
     host = view.host or snapshot.host
     source = view.source or (stored.source(view.entity) if stored and view.entity else None)

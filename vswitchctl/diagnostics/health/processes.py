@@ -26,8 +26,7 @@ def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, 
     """
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
-        # The health of Open vSwitch is never cached.
-        # If a stopped switch were still reported as healthy, callers would query it and time out.
+        # Never cache the health of Open vSwitch, or callers might query a switch that has stopped.
         Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 
@@ -52,9 +51,9 @@ def _observe_host(
 
 
 def _observe_switch(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[HealthView]:
-    """Yield a health report for Open vSwitch, and a copy of the report for each local bridge.
+    """Yield a health report for Open vSwitch and for each local bridge.
 
-    Each copy identifies its bridge in the `entity` field and has an empty `name`.
+    A bridge always has the same health as Open vSwitch.
     """
     switch = _switch_health(sources, snapshot)
     yield switch

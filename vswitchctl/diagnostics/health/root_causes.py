@@ -1,7 +1,7 @@
 """Decide which faults are consequences of other faults.
 
-Use only the data fields of HealthView in this module, never its methods or properties. `vswitchctl apply`
-does not load pydantic, so its health reports contain only the JSON data.
+Do not use methods or properties of HealthView here. `vswitchctl apply` avoids importing pydantic, so it
+passes plain objects that have only the data fields.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
 
 
 def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map each fault to the failure that explains it, such as a stopped switch.
+    """Map the ID of each secondary fault to the ID of the fault that caused it, without cycles.
 
-    Keys and values are cause IDs, and the mapping has no cycles. Several faults can share an ID. The ID is
-    mapped only if all of them are explained, so that no real problem is hidden.
+    Several faults can share one ID. If any of them has no known cause, the ID is left out, so that the user
+    still sees that fault.
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):
@@ -63,7 +63,7 @@ def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> d
 
 
 def _is_down(faults: Iterable[HealthView]) -> bool:
-    """Check whether a component is down. Only then is it blamed for the faults of other components."""
+    """Check whether any of the health reports has the state 'down'."""
     return any(fault.health == "down" for fault in faults)
 
 

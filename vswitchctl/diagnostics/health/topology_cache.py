@@ -1,7 +1,4 @@
-"""Cache the data that health checks compute from each topology.
-
-The module also checks whether the current version of a topology has been applied.
-"""
+"""Cache per-topology data for health checks, and check whether a topology has been applied."""
 
 from __future__ import annotations
 
@@ -17,14 +14,14 @@ T = TypeVar("T")
 
 
 class TopologyCache(Generic[T]):
-    """A cache for data that is computed from each topology. A change of the topology refreshes it."""
+    """Caches the result of a function for each topology, until that topology changes."""
 
     def __init__(self, derive: Callable[[Stored, str], list[T]]) -> None:
         self._derive = derive
         self._results: dict[str, Latest[list[T]]] = {}
 
     def items(self, snapshot: HealthSnapshot) -> Iterator[T]:
-        """Yield the data computed from each topology. Use the cache unless the topology has changed."""
+        """Yield the cached items of all topologies. Recompute the items of any changed topology."""
         self._results = {name: self._results.get(name) or Latest(self._derive) for name in snapshot.intent}
         for name, stored in sorted(snapshot.intent.items()):
             yield from self._results[name](stored, snapshot.host)

@@ -49,7 +49,7 @@ class UplinkPlace(NamedTuple):
         return bond_ports(self.topology, self.name, self.port.bridge).port if self.node.bonded else self.port
 
     def source(self, stored: Stored) -> str | None:
-        """Return the file and line that declare the uplink. Fall back to the declaration of its LAN."""
+        """Return the 'file:line' that declares the uplink or, if that is unknown, the uplink's LAN."""
         return stored.source(self.entity) or stored.source(f"nodes/{self.node.lan}")
 
 
@@ -73,9 +73,9 @@ def describe_place(place: str) -> str:
 
 
 def layout_of(topology: Topology, home: str) -> Layout:
-    """Find the uplinks, node locations and tunnel addresses of a topology.
+    """Find a topology's uplinks, its tunnel addresses, and the host of each node.
 
-    `home` is the default host, which is used if the topology names no hosts.
+    `home` is the default host.
     """
     nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
     if not nodes and not topology.hosts:

@@ -57,9 +57,9 @@ class UplinkObserver:
 
 
 def _remote_states(uplink: UplinkPlace, ovs: ObservedOvs) -> dict[str, LinkState]:
-    """Return the link states of an uplink's devices from the database of a remote switch.
+    """Read the link states of an uplink's NICs from the OVSDB of a remote switch.
 
-    That database shows a disabled device as having no carrier.
+    A NIC that is administratively down is reported as NO_CARRIER.
     """
     bond = ovs.bonds.get(uplink.device_port)
     if bond is not None:
@@ -83,6 +83,6 @@ def uplink_view(uplink: UplinkPlace) -> partial[HealthView]:
 
 
 def uplink_blocks(uplink: UplinkPlace) -> tuple[Blockage, ...]:
-    """Return the bridge ports at which traffic is lost if the uplink is down."""
+    """Return the bridge ports that cannot forward traffic while the uplink is down."""
     ports = dict.fromkeys((uplink.port, uplink.device_port))
     return tuple(Blockage(bridge=port.bridge, port=port.name) for port in ports)

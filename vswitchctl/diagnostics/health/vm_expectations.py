@@ -99,7 +99,7 @@ def _refused_nics(stored: Stored, vms: dict[str, Vm]) -> Iterator[RefusedNic]:
     topology = stored.topology.name
     members = {member.mac: member for member in effective(stored.members)} if stored.refused else {}
     for entity, reason in stored.refused.items():
-        # The reason for refusing a NIC begins with 'NIC <MAC address>', so take the second word.
+        # `reason` starts with 'NIC <MAC address>', so its second word is the MAC address.
         node_name, mac = entity.removeprefix("nodes/"), reason.split()[1]
         if node_name in vms:
             member = members.get(mac)

@@ -20,9 +20,9 @@ def is_running(domain: Domain) -> bool:
 
 
 class VmHistory(Watcher):
-    """Records NIC start times and previous DHCP addresses after each reconcile pass.
+    """Remembers when each VM NIC became active, and which DHCP addresses it had before.
 
-    Other threads may read the history at any time.
+    The reconcile loop updates this history. Any thread may read it.
     """
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class VmHistory(Watcher):
         self.record(before, after)
 
     def record(self, before: Pass, after: Pass) -> None:
-        """Compare two reconcile passes, and record newly active NICs and changed DHCP reservations."""
+        """Record which NICs became active and which DHCP reservations changed since the previous pass."""
         if after.domains is None:
             return
         if after.domains is not self._domains:
@@ -55,7 +55,7 @@ class VmHistory(Watcher):
         return self._former_addresses.get(mac, ())
 
     def _record_starts(self, domains: ObservedDomains) -> None:
-        # On the first read from libvirt, assume that the running VMs started long ago.
+        # If a VM is already running when the daemon starts, assume that it booted long ago.
         is_first_reply = self._domains is None or (self._domains.silent and not self._domains.domains)
         now = -inf if is_first_reply else time.monotonic()
         runs = [_nic_state(vm, nic) for vm in domains.domains if is_running(vm) for nic in vm.interfaces]

@@ -43,7 +43,7 @@ START_TIMEOUT: Final = scaled(5.0)
 """An interface is not reported as faulty for this many seconds after its VM starts, resumes or migrates."""
 
 REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
-"""The probe timeout is longer for VMs than for routers, because a VM may have to wait for a CPU."""
+"""The timeout in seconds for a VM to reply to a probe. It includes time to wait for a CPU."""
 
 READ_TIMEOUT: Final = scaled(0.5)
 """The health check waits at most this many seconds for libvirt to report the state of the VMs."""
@@ -74,9 +74,9 @@ class _DomainIndex:
 
 @dataclass(slots=True)
 class _Evidence:
-    """The ports, MTUs and probe replies that one health check of the VMs has collected.
+    """The data that was collected to check the health of the VMs: ports, MTUs and probe replies.
 
-    `senders` holds the source IP and MAC addresses that were seen on each probed TAP device.
+    `senders` has the form {TAP device: {source IP address: source MAC address}}.
     """
 
     snapshot: HealthSnapshot
@@ -87,7 +87,7 @@ class _Evidence:
 
 
 class InterfaceObserver:
-    """Checks VM interfaces by combining probe replies, libvirt's state and the last reconcile pass."""
+    """Checks the health of VM interfaces by sending probe packets and querying libvirt."""
 
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
@@ -109,8 +109,8 @@ class InterfaceObserver:
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
         # If a VM seems faulty or cannot be probed, read its state from libvirt again.
-        # The cached state of a VM is outdated if the VM stopped during the health check.
-        # A cached link state can be outdated, because libvirt sends no event for link changes.
+        # Querying libvirt again detects a VM that stopped during the health check.
+        # Link states must be polled, because libvirt sends no event when a link goes down.
         suspect_uuids = {
             domain.uuid
             for part, verdict in zip(parts, verdicts, strict=True)
@@ -264,7 +264,7 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
 def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
     ports = defaultdict[Owner, list[PortKey]](list)
     for key, port in desired.ovs.ports.items():
-        if port.vif is not None or port.type == "patch":  # VLAN interfaces of VMs connect by patch ports.
+        if port.vif is not None or port.type == "patch":  # A VM's VLAN interface uses a patch port.
             ports[port.owner].append(key)
     return ports
 

@@ -59,8 +59,8 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
-    """Return the health of an interface whose MAC address matches no NIC of the running VM."""
-    if expected.has_joined:  # A NIC that was added through libvirt may be unplugged without a fault.
+    """Return the health of an interface that the topology lists but the running VM does not have."""
+    if expected.has_joined:  # If a NIC was added through libvirt, unplugging it is not an error.
         return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
     return Verdict(
@@ -84,8 +84,8 @@ def judge_nic(
             f"the VM has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
-    # If the topology file declares a NIC, the file overrides the source network in the VM's XML.
-    # Warn about a declared NIC only if the VM's XML puts it in a different vswitchctl network.
+    # The topology file overrides the network that the VM's XML specifies for a NIC.
+    # Warn if the topology file and the VM's XML name two different vswitchctl networks.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:
@@ -103,7 +103,7 @@ def judge_nic(
 
 
 def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> Verdict:
-    """Check the MTU of the TAP device. The daemon does not correct an MTU that the VM's XML sets."""
+    """Report a TAP device whose MTU is too small. The user must correct the MTU in the VM's XML."""
     if device_mtu is None or device_mtu >= expected.mtu:
         return WORKING
     return Verdict(
@@ -148,7 +148,7 @@ def judge_addresses(
     if not missing:
         return WORKING
     missing.sort(key=_ip_version)
-    # Many VMs have no DHCPv6 client. Such a VM is still reachable by IPv4, so it is only degraded.
+    # If only IPv6 fails, report 'degraded' instead of 'down', because many VMs lack DHCPv6.
     health = Health.DEGRADED if confirmed and _ip_version(missing[0]) == 6 else Health.DOWN
     lost_version = _ip_version(missing[0]) if confirmed else 0
     for address in missing:

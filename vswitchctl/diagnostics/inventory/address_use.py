@@ -100,7 +100,7 @@ def _count_addresses(spans: Iterable[Span]) -> int:
 
 
 def _single_addresses(allowed: Iterable[AllowedPair]) -> Iterator[str]:
-    """Yield each host address from the allowed address pairs of port security. Skip whole subnets."""
+    """Yield the individual IP addresses in a port's list of allowed addresses. Skip subnets."""
     for pair in allowed:
         if pair.ip and (span := Span.of(pair.ip)).first == span.last:
             yield strip_prefix_length(pair.ip)
@@ -159,7 +159,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
         kind: HolderKind = "vm" if isinstance(topology.nodes[node], Vm) else "namespace"
         mac, host = topology.endpoint_mac(end), hosts.get(node, "")
         addresses = [strip_prefix_length(text) for text in interface.ip]
-        # DHCP offers only the first IPv4 address of an interface, because a client accepts only one.
+        # A DHCP client accepts only one IPv4 address, so the server offers only the first address.
         further_ipv4 = [address for address in addresses if ":" not in address][1:]
         for address in addresses:
             is_offered = topology.networks[network].dhcp is not None and address not in further_ipv4
@@ -167,8 +167,7 @@ def _interface_addresses(stored: Stored) -> Iterator[_AddressUse]:
             yield _AddressUse(network, address, kind, entity, end, mac, host, is_offered)
         for address in _single_addresses(interface.allowed):
             yield _AddressUse(network, address, "allowed", entity, end, host=host)
-    # vswitchctl may allocate IP addresses to a VM's NIC and later refuse to connect the NIC.
-    # List the IP addresses of refused NICs too, because the addresses remain allocated.
+    # Include the VM NICs that could not be connected, because their addresses stay allocated.
     for member in effective(stored.members):
         for address in map(strip_prefix_length, member.ip.split()):
             if member.network in topology.networks and (member.network, address) not in assigned:

@@ -169,9 +169,9 @@ class DeclaredService:
     def list_with_status(
         self, build_views: Callable[[Stored, StatusOf], Iterable[AnyView]], *, everywhere: bool = False
     ) -> tuple[AnyView, ...]:
-        """List one kind of object, such as networks, from all topologies, each with its sync status.
+        """Call `build_views` for every topology, and return all resulting objects with their status.
 
-        The status covers only this host unless `everywhere` is set.
+        The status covers all hosts if `everywhere` is true, and otherwise only this host.
         """
         intent = self._each()
         worst = self._statuses(intent, self._request_remote_states(intent) if everywhere else None).worst
@@ -217,7 +217,7 @@ class DeclaredService:
     def _views(self, intent: Sequence[Stored], elsewhere: RemoteStates | None) -> tuple[TopologyView, ...]:
         last_pass = self._loop.snapshot().last_pass
         states: dict[str, State] = {}
-        # If a topology runs only on remote hosts, show the status that they last reported.
+        # For a topology that does not use this host, show the last status that its hosts reported.
         if elsewhere is None:
             absent = [stored for stored in intent if not stored.concerns(self._loop.host)]
             reports = self._declared.all_reports() if absent else {}

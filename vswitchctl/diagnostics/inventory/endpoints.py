@@ -122,8 +122,7 @@ def _interface_entities(end: str, links: Mapping[str, tuple[str, str]]) -> list[
 def _domain_names(stored: Stored) -> dict[str, str]:
     """Return the libvirt domain name of each VM node.
 
-    If a VM joined a network through libvirt, the topology holds only its UUID. The name then comes from the
-    database record that was created when the VM joined.
+    If the topology identifies a VM only by UUID, the name is looked up in `stored.members`.
     """
     names = {member.domain: member.domain_name for member in effective(stored.members)}
     nodes = stored.topology.nodes.items()

@@ -117,8 +117,7 @@ def _state_on_host(
 ) -> tuple[State, Iterable[tuple[str, State]]]:
     """Return a topology's status on a remote host, and the status of each object that is out of sync.
 
-    `parts` normally holds the statuses that the host reported. It is an error message if the request failed,
-    and None if the host has never connected.
+    `parts` is the host's reply, or an error message, or None if the host has never connected.
     """
     if parts is None:
         state_of_part = (

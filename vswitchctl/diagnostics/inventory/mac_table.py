@@ -30,9 +30,9 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.graph.paths import LinkIndex, wires
 
 TABLES = frozenset({L2_LEARNED.id, REFUSED_MACS.id, BPDUS.id})
-"""The switch records learned MAC addresses, refused MAC addresses and BPDUs in these OpenFlow tables.
+"""The OpenFlow tables that record learned MAC addresses, blocked MAC addresses and BPDUs.
 
-One dump of the tables serves the `macs` command, the `doctor` command and fault detection.
+The tables are dumped together, so that the MAC table listing and the fault checks can share one dump.
 """
 
 _MAC = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}")
@@ -124,10 +124,7 @@ class Macs:
         )  # fmt: skip
 
     def learned(self, bridge: str, flows: Iterable[CountedFlow]) -> Iterator[MacView]:
-        """Yield the MAC addresses that a bridge learned or that its port security refused.
-
-        Addresses that do not match the query are skipped.
-        """
+        """Yield a bridge's learned MAC addresses and blocked MAC addresses, filtered by the query."""
         stored = self._names.intent.get(self._names.bridge(bridge).owner.topology)
         if stored is None:
             return
@@ -154,9 +151,9 @@ class Macs:
         ofport = int(port[1], 16)
         neighbour = self._names.behind.get((bridge, ofport), "")
         if stored.topology.interface(neighbour) and stored.topology.endpoint_mac(neighbour) == mac:
-            # Skip an endpoint's declared MAC address if it was seen on the endpoint's own port.
-            # After a VM migration, the switch may learn a MAC address that is already declared.
-            # Port security records the source MAC of a refused frame, even if that MAC is valid.
+            # Skip an endpoint's own MAC address, because it is already listed as a declared address.
+            # After a VM migrates, the switch may learn its MAC address although the topology lists it.
+            # When port security drops a frame, it records the source MAC even if that MAC is valid.
             return None
         owner = self._names.port_owners.get((bridge, ofport))
         entity = "" if owner is None else owner.entity
@@ -222,8 +219,8 @@ def mac_views(
 ) -> tuple[MacView, ...]:
     """Return the sorted MAC table entries that match a query.
 
-    `read` returns the flows in which a bridge stores learned MAC addresses. `leases` returns the IP addresses
-    of VMs. Raise NotFound or UserError if the query is invalid.
+    The callback `read` dumps the MAC learning flows of a bridge, and the callback `leases` returns the IP
+    addresses of the VMs. Raise NotFound or UserError if the query is invalid.
     """
     macs = Macs(names, query)
     views = list(macs.declared(leases() if query.kind in (None, "declared") else {}))
@@ -254,8 +251,8 @@ class MacTableService:
     def _read_leases(self, names: HostNames) -> Mapping[VifKey, Addresses]:
         """Return the IP addresses that libvirt reports for each VM NIC.
 
-        Each NIC is listed twice: under the name of its VM and under the UUID. The result is empty if the
-        topologies already give every VM interface an IP address.
+        A NIC can be looked up by its VM's name or UUID. If the topologies already list the addresses of all
+        VMs, libvirt is not queried and the result is empty.
         """
         domains = self._loop.domains
         if domains is None or not any(
