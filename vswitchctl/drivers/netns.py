@@ -98,10 +98,10 @@ def _enter_and_compare(pid: int, namespace: str) -> bool:
     try:
         enter(namespace)
         return Path("/proc/thread-self/net/dev").samefile(f"/proc/{pid}/net/dev")
-    except (UserError, FileNotFoundError, ProcessLookupError):  # The namespace or the process is gone.
+    except (UserError, FileNotFoundError, ProcessLookupError):  # The namespace or process no longer exists.
         return False
     except OSError as error:
-        # The namespace's file exists, but no namespace is mounted on the file.
+        # EINVAL means that the file in /run/netns is not a mounted network namespace.
         if error.errno == errno.EINVAL:
             return False
         raise

@@ -167,10 +167,10 @@ def _parse_vlans(node: ET.Element | None) -> Iterator[PortVlan]:
 
 
 def _effective_type(kind: str, source: ET.Element | None, node: ET.Element) -> str:
-    """Return the effective type of a NIC according to the domain's live XML.
+    """Return the actual interface type of a VM's NIC, based on libvirt's live XML.
 
-    A NIC of type 'network' is really 'direct' or 'hostdev' if its network is a pool of devices for macvtap or
-    passthrough.
+    The declared type 'network' can hide another type. Return 'direct' if the NIC uses macvtap, and 'hostdev'
+    if it uses device passthrough.
     """
     if kind == "network" and source is not None:
         if _get(source, "mode"):

@@ -92,9 +92,9 @@ def _add_chain(name: str, hook: int) -> bytes:
 
 
 def _add_drop_rule(chain: str, group_key: int) -> bytes:
-    """Return the request for an nftables rule that isolates TAP devices from Linux bridges.
+    """Return the netlink request that adds a drop rule to an nftables chain.
 
-    The rule drops frames from or to the TAP devices that are attached to Open vSwitch.
+    The rule stops Linux bridges from passing the traffic of TAP devices that belong in Open vSwitch.
     """
     group = nested(NFTA_DATA_VALUE=PLUGGED.to_bytes(4, sys.byteorder))
     expressions = [
@@ -132,7 +132,10 @@ def _commit(*requests: bytes) -> None:
 
 
 def _send(datagram: bytes) -> OSError | None:
-    """Send requests and return the first error. The kernel queues all replies before send() returns."""
+    """Send netlink requests to netfilter, and return the first error or None.
+
+    There is no need to wait for the replies, because the kernel queues them before send() returns.
+    """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as netfilter:
         netfilter.bind((0, 0))
         netfilter.send(datagram)

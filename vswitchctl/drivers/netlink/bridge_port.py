@@ -25,8 +25,8 @@ libvirt removes the port from this VLAN if it configures other VLANs.
 def port_settings(index: int, words: str) -> Iterator[tuple[bytes, str]]:
     """Yield the netlink requests that set the isolation and VLANs of a Linux bridge port.
 
-    The argument `words` lists the settings, separated by spaces. Each request is paired with a label for
-    error messages, such as 'VLAN 10'.
+    `words` is a space-separated list of port settings. Each item is a tuple (request, label). Error messages
+    use the label, such as 'VLAN 10'.
     """
     if ISOLATED in words.split():
         yield (

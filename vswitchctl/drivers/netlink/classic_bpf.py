@@ -18,7 +18,10 @@ IF_EQUAL, IF_EQUAL_X, IF_GREATER, IF_ANY_BIT = 0x15, 0x1D, 0x25, 0x45
 RETURN = 0x06
 
 PACKET_TYPE: Final = 0xFFFFF004
-"""Loading from this offset returns the packet's type, such as PACKET_LOOPBACK (SKF_AD_PKTTYPE)."""
+"""The special BPF offset SKF_AD_PKTTYPE.
+
+A BPF program reads from this offset to get the packet type, such as PACKET_LOOPBACK.
+"""
 
 _SOCK_FILTER: Final = struct.Struct("HBBI")
 INSTRUCTION_BYTES: Final = _SOCK_FILTER.size

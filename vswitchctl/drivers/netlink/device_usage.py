@@ -32,9 +32,9 @@ from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.state.host_device import DeviceUse
 
 DEFAULT_ROUTE_PROBES: Final = ("240.0.0.1", "3fff::1")
-"""Reserved IP addresses that are looked up to find the host's default routes.
+"""To find the host's default routes, the driver asks the kernel for the routes to these addresses.
 
-Only a default route matches the addresses (class E in RFC 1112 section 4, and RFC 9637).
+The addresses are reserved (RFC 1112 section 4 and RFC 9637), so no more specific route should match them.
 """
 
 UPPER_DEVICE_KINDS: Final = frozenset({"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap"})
@@ -88,7 +88,7 @@ def _find_index(channel: Channel, name: str) -> int:
             channel.ask(encode_request(ifinfmsg, rtnl.RTM_GETLINK, {}, {attribute: encoded}))
         ).index
     except OSError as error:
-        if error.errno in (errno.ENODEV, errno.ERANGE, errno.EINVAL):  # The name is unknown or invalid.
+        if error.errno in (errno.ENODEV, errno.ERANGE, errno.EINVAL):  # No device has this name.
             return 0
         raise ApplyError(f"the kernel refused to list its network devices: {error.strerror}") from error
 

@@ -42,8 +42,8 @@ LOG = logging.getLogger(__name__)
 DIRECTORY, MOUNTS, WAKE = "/run/netns", "/mounts", "/wake"
 """The names of three epoll event sources: /run/netns, the mount table and the wake-up pipe.
 
-Network namespaces are event sources too. A namespace's name cannot contain a slash, so the names never
-collide.
+All other event sources are named after network namespaces. The slash prevents name collisions, because a
+namespace name cannot contain a slash.
 """
 
 NO_NAMESPACE_ERRNOS = frozenset({errno.ENOENT, errno.EINVAL})
@@ -60,7 +60,10 @@ much as a dump of hundreds of devices.
 """
 
 NAMESPACE_DELETION_TIMEOUT = scaled(0.3)
-"""The number of seconds that the driver allows for a concurrent `ip netns del` to finish."""
+"""After a namespace is unmounted, the driver waits up to this many seconds before recreating it.
+
+The delay gives a running `ip netns del` time to finish.
+"""
 
 BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon will retry the change"
 
@@ -68,12 +71,14 @@ BEING_REMOVED = "another process is deleting the namespace '{}', so the daemon w
 class NetlinkDriver:
     """Reads and changes the host's network devices and named network namespaces through netlink.
 
-    The driver recognizes its devices by a tag in their interface alias, and its namespaces by a tag on their
-    loopback device. Several daemons may share /run/netns, so the driver ignores namespaces that have no ID
-    (nsid) in the daemon's own namespace.
+    The driver tags each of its devices in the interface alias. To tag a namespace, it tags the loopback
+    device.
 
-    When the kernel reports a change, a background thread calls `on_change`. The callback must not do any I/O,
-    and is suppressed between an `apply` and the next `read`. The class is thread-safe.
+    Several daemons may share /run/netns. Each daemon assigns an ID (nsid) to the namespaces that it creates,
+    and ignores namespaces for which it sees no ID.
+
+    A background thread calls `on_change` when the kernel reports a change. The callback must not do any I/O.
+    After `apply`, the callback is not called until the next `read`. The class is thread-safe.
     """
 
     def __init__(self, on_change: Callable[[], None] | None = None) -> None:
@@ -255,7 +260,7 @@ class NetlinkDriver:
         try:
             os.write(self._wake_write, b".")
         except BlockingIOError:
-            return  # The pipe is full, so the event thread will wake up anyway.
+            return  # A full pipe means that a wake-up is already pending.
 
     def _drain_wake_pipe(self) -> None:
         """Empty the pipe that is used to wake the event thread.
@@ -270,9 +275,9 @@ class NetlinkDriver:
     def _consume_events(self, ready: Collection[str] = ()) -> None:
         """Read the queued kernel events, and invalidate the affected cache entries.
 
-        The kernel reports a change of the mount table only once per file descriptor. The event thread must
-        therefore pass its epoll result as `ready`. Other threads detect the change through a separate file
-        descriptor.
+        `ready` names the event sources that the caller has already received from epoll. The event thread must
+        pass them, because epoll does not report a mount table change twice. Other threads can omit `ready`,
+        because this method checks the mount table through a second file descriptor.
         """
         changed = {MOUNTS} if self._mounts_read.changed() else set()
         for name in self._watch.ready(0) | changed | set(ready):
@@ -331,7 +336,7 @@ class NetlinkDriver:
         for name, deleted in self._directory.names():
             self._mark(DIRECTORY)
             if deleted:
-                # An open socket would keep the deleted namespace alive.
+                # Close the sockets in the deleted namespace, so that the kernel can destroy it.
                 self._forget(name)
                 self._unmounted_at.pop(name, None)
 
@@ -356,10 +361,12 @@ class NetlinkDriver:
                     self._unmounted_at[name] = time.monotonic()
 
     def _reject_while_deleting(self, changes: Sequence[Change]) -> tuple[Sequence[Change], list[Failure]]:
-        """Reject the changes to namespaces that another process is still deleting.
+        """Reject changes to any namespace that another process is still deleting.
 
-        Return the remaining changes and the failures. `ip netns del` first unmounts a namespace and then
-        deletes its file. That command would fail if the driver recreated the namespace between the two steps.
+        `ip netns del` first unmounts a namespace and then deletes its file. Recreating the namespace between
+        these steps would make the command fail.
+
+        Return a tuple (accepted changes, failures).
         """
         now = time.monotonic()
         self._unmounted_at = {
@@ -382,10 +389,10 @@ class NetlinkDriver:
         return [change for change in changes if change.key not in being_deleted], failures
 
     def _recheck_ownership(self, changes: Sequence[Change]) -> None:
-        """Schedule a new check of whether vswitchctl owns the namespaces that are about to be changed.
+        """Make the driver recheck the ownership of each namespace in `changes`.
 
-        The cached result may be outdated, because the driver receives no events from namespaces that it
-        considers unmanaged.
+        The driver does not monitor unmanaged namespaces, so its cached information about them may be
+        outdated.
         """
         for change in changes:
             if change.kind is Kind.NAMESPACE and self._foreign.pop(str(change.key), None) is not None:
@@ -489,7 +496,8 @@ class NetlinkDriver:
     def _enter(self, name: str) -> Channel | None:
         """Enter a named network namespace, and open netlink sockets there. Raises OSError.
 
-        Return None if the namespace has no ID (nsid), which means that this daemon does not manage it.
+        Return None for a namespace without an ID (nsid). The daemon assigns an ID to every namespace that it
+        manages.
         """
         descriptor = open_namespace(name)
         try:

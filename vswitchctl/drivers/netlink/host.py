@@ -52,7 +52,8 @@ class Contents:
     def end(self, namespace: str, link: Link) -> VethEnd:
         """Return the current settings of a veth interface, such as its MTU, bridge and addresses.
 
-        In the root namespace, the MAC address is omitted because the kernel chooses it.
+        For an interface in the root namespace, vswitchctl does not manage the MAC address and reports it as
+        None.
         """
         master = self.by_index.get(link.master)
         return VethEnd(
@@ -60,9 +61,9 @@ class Contents:
             link.name,
             link.mtu,
             mac=link.mac if namespace != ROOT else None,
-            # Report only a Linux bridge as the master, not the kernel datapath of Open vSwitch.
+            # Ignore a master device that is not a Linux bridge, such as `ovs-system`.
             master=master.name if master is not None and master.kind == "bridge" else None,
-            # Addresses in the root namespace belong to the host, and `host_addresses.py` handles them.
+            # Omit IP addresses in the root namespace, because `host_addresses.py` manages them.
             addresses=frozenset() if namespace == ROOT else self.addresses.get(link.index, frozenset()),
             tx_checksum=link.index not in self.unchecksummed,
         )
@@ -72,9 +73,10 @@ class Contents:
 class HostNamespaces:
     """Holds the netlink sockets and cached state of each network namespace that vswitchctl uses.
 
-    The root namespace has the empty string as its name. The field `names` lists the remaining files in
-    /run/netns, which belong to other programs or are left over from a crash. The field `dropped` lists the
-    deleted namespaces whose sockets must still be closed.
+    The dictionaries are keyed by namespace name, with '' for the root namespace.
+
+    `names` lists the files in /run/netns that belong to other programs or are left over from a crash.
+    `dropped` lists deleted namespaces, so that the driver can close their sockets.
     """
 
     channels: dict[str, Channel] = field(default_factory=dict)
@@ -89,17 +91,18 @@ class HostNamespaces:
         return contents.links.get(name) if contents is not None else None
 
     def mark(self, owner: Owner) -> str:
-        """Return the text that identifies a file in /run/netns as created by this daemon.
+        """Return the ownership tag that this daemon writes into its files in /run/netns.
 
-        The text names a topology object, such as a node, followed by the root namespace's inode number.
+        The tag has two parts. The first names the owner, such as a topology node. The second is the inode
+        number of the daemon's network namespace, which identifies the daemon.
         """
         return f"{owner.alias} {self.inode}"
 
     def marked(self, name: str) -> Owner | None:
-        """Return the topology object, such as a node, whose name is written in a file in /run/netns.
+        """Read the owner, such as a topology node, from a leftover file in /run/netns.
 
-        The daemon uses this method to recognize its leftover files after a crash. Return None if this daemon
-        did not create the file, or if a namespace is mounted on the file.
+        A crash can leave a file there without a mounted namespace. Return None unless the file is a leftover
+        of this daemon.
         """
         alias, _, inode = kernel.read_mark(name).rpartition(" ")
         return parse_alias(alias) if inode == str(self.inode) else None

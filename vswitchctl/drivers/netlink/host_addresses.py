@@ -80,11 +80,11 @@ def move_to_host_ports(work: Work, changes: Sequence[Change]) -> None:
 def restore_host_addresses(
     work: Work, doomed: Mapping[LocatedLink, Change | None]
 ) -> dict[LocatedLink, Change | None]:
-    """Move the host's IP addresses and routes back to its NICs before veth interfaces are deleted.
+    """Move the host's IP addresses and routes from veth interfaces back to the physical NICs.
 
-    While the host shares a NIC with a bridge, the host's addresses are on a veth interface. `doomed` lists
-    the devices that the caller plans to delete. Return that list without the veth pairs whose addresses could
-    not be moved.
+    The host uses a veth interface while its NIC is part of a bridge. Deleting that interface would delete the
+    host's addresses. `doomed` holds the devices that the caller wants to delete. Return the devices that are
+    now safe to delete.
     """
     root_devices = work.host.contents[ROOT]
     deleted_indexes = {
@@ -222,9 +222,9 @@ def _copy_route(body: bytes, source: Link, target: Link) -> bytes:
     )
     multipath = bytearray(route_attributes.get(RTA["RTA_MULTIPATH"], b""))
     if head[0] == socket.AF_INET6:
-        # Linux adds and deletes each next hop of an IPv6 multipath route separately (see net/ipv6/route.c).
-        # Move only the next hops that use the source device, and leave the rest of the route unchanged.
-        # If an earlier move was interrupted, the route may already have next hops on the target device.
+        # Linux adds and deletes each next hop of an IPv6 route separately (see net/ipv6/route.c).
+        # Copy only the next hops that use the source device.
+        # Skip the next hops that an interrupted earlier attempt already moved to the target device.
         hops = _hops(bytes(multipath))
         multipath = bytearray().join(
             multipath[offset : offset + length] for offset, index, length in hops if index == source.index

@@ -52,9 +52,11 @@ class HostFilters:
     def prepare(self, filters: Mapping[int, HostFilter]) -> None:
         """Add tc ingress filters to devices that are about to come up or leave a bridge.
 
-        `filters` maps each ifindex to the desired filter. If a device already drops all frames, it keeps that
-        stricter filter for now. If the kernel refuses a filter, the next call of `repair` reports the error.
-        Raises ApplyError.
+        `filters` maps each ifindex to the desired filter. An existing filter that drops all frames is not
+        replaced.
+
+        If the kernel rejects a filter, the error is reported later, by `repair`. Other failures raise
+        ApplyError.
         """
         self._set(
             {
@@ -67,7 +69,8 @@ class HostFilters:
     def drop_ingress_qdisc(self, index: int) -> None:
         """Delete a device's `ingress` qdisc, so that a `clsact` qdisc can replace it.
 
-        Open vSwitch would delete an `ingress` qdisc, and vswitchctl's tc filter would be lost with the qdisc.
+        vswitchctl's tc filter needs `clsact`. When Open vSwitch adds a port, it deletes the port's `ingress`
+        qdisc and all filters on that qdisc.
         """
         self.forget(index)
         self._channel.run([ingress_filter.delete_qdisc(index, "ingress")])
@@ -82,10 +85,10 @@ class HostFilters:
         self.prepare({need.link.index: HostFilter.ALL for need in needs if need.owner and need.kind is None})
 
     def repair(self, root: Contents, foreign: ForeignDevices, take_events: Callable[[], object]) -> Repair:
-        """Add the missing tc ingress filters, and delete the unneeded filters. Raises ApplyError.
+        """Add missing tc ingress filters, and delete unneeded filters. Raises ApplyError.
 
-        The repair itself causes netlink events. The callback `take_events` must consume these events, so that
-        they do not trigger another reconciliation.
+        Changing a filter causes netlink events, which would trigger a needless reconciliation. To prevent
+        that, the callback `take_events` must drain the event queue.
         """
         if (
             self._last_verified is not None

@@ -45,9 +45,9 @@ ETH_P_ALL: Final = 3
 
 PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     HostFilter.ALL: bpf.assemble([Instruction(bpf.RETURN, TC_ACT_SHOT)]),
-    # Drop frames for 01:80:c2:00:00:01 to 01:80:c2:00:00:0f, which a Linux bridge delivers to the host.
-    # A VM could use link-local MAC addresses to send IP packets to the host (net/bridge/br_input.c).
-    # Frames for 01:80:c2:00:00:00 may pass, because a bridge without STP forwards them as normal multicast.
+    # Drop frames to the link-local MAC addresses 01:80:c2:00:00:01 to 01:80:c2:00:00:0f.
+    # Linux bridges pass link-local frames to the host, exposing it to VMs (net/bridge/br_input.c).
+    # Allow 01:80:c2:00:00:00, because a bridge without STP treats it as ordinary multicast.
     HostFilter.LINK_LOCAL: bpf.assemble(
         [
             Instruction(bpf.LOAD_WORD, 0),

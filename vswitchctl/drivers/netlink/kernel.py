@@ -1,4 +1,7 @@
-"""Manages named namespaces, inotify watches, ethtool settings and TUN devices. Functions raise OSError."""
+"""System call wrappers for network namespaces, inotify, ethtool and TUN devices.
+
+The functions raise OSError on failure.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +27,10 @@ from vswitchctl.drivers.syscalls import (
 )
 
 MAX_MARK_LENGTH = 512
-"""The maximum number of characters that are read from a file in /run/netns.
+"""The maximum number of characters to read from a file in /run/netns.
 
-vswitchctl writes an ownership tag into its files there. The tag is only slightly longer than an interface
-alias, which has at most 255 characters (IFALIASZ).
+The limit leaves enough room for vswitchctl's ownership tag. That tag consists of an interface alias of up to
+255 characters (IFALIASZ) and an inode number.
 """
 
 MNT_DETACH = 2
@@ -62,8 +65,8 @@ def prepare_netns_dir() -> None:
         NETNS_DIR.chmod(0o755)  # Make /run/netns readable for all users, regardless of the umask.
     lock = os.open(NETNS_DIR, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        # Take the same lock as `ip netns`, so that /run/netns is not mounted twice.
-        # A second mount of /run/netns would hide mounted namespaces, which would then survive deletion.
+        # Take the same lock as `ip netns`, so that only one program mounts /run/netns.
+        # Mounting /run/netns twice would hide the existing namespace mounts and prevent their deletion.
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
             mount("", str(NETNS_DIR), flags=MS_SHARED | MS_REC)
@@ -141,7 +144,7 @@ def name_namespace(name: str, mark: str) -> None:
         old_mark = read_mark(name)
         if named_namespaces().get(name) is not None or (old_mark and _host_of(old_mark) != _host_of(mark)):
             raise
-        # A file in /run/netns without a mounted namespace is left over from a crash, and can be reused.
+        # Reuse the existing file. It is left over from a crash, and no namespace is mounted on it.
         path.write_text(mark)
     try:
         mount("/proc/thread-self/ns/net", str(path), flags=MS_BIND)
@@ -151,7 +154,7 @@ def name_namespace(name: str, mark: str) -> None:
 
 
 def _host_of(mark: str) -> str:
-    """Return the last word of a namespace's ownership tag. That word identifies the host."""
+    """Extract the host identifier from the ownership tag of a network namespace."""
     return mark.rpartition(" ")[2]
 
 

@@ -21,9 +21,9 @@ from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
 def is_relevant_event(contents: Contents | None, kind: int, body: bytes) -> bool:
-    """Return whether a netlink event may change the devices, addresses or routes that are tracked.
+    """Return whether the driver must react to a netlink event about a device, address or route.
 
-    Most events about devices that vswitchctl does not manage are ignored.
+    The driver ignores most events about unmanaged devices.
     """
     if contents is None:
         return True
@@ -45,15 +45,15 @@ def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:
         return before is None or _watched_attributes(before, contents) != _watched_attributes(
             parse_link(body), contents
         )
-    # An AF_BRIDGE message reports a change to a bridge port, and never means that the device was deleted.
+    # Ignore AF_BRIDGE events. They report changes to bridge ports, and not deleted devices.
     return family == socket.AF_UNSPEC and before is not None
 
 
 def _watched_attributes(link: Link, contents: Contents) -> tuple[object, ...]:
-    """Return the attributes to watch for changes on a device that vswitchctl did not create.
+    """Return the attributes of an unmanaged device that the driver monitors for changes.
 
-    The MAC address and the MTU are watched only if the device may carry tunnel traffic. That is assumed if
-    the device is promiscuous, or if vswitchctl has given it an IP address.
+    The MAC address and the MTU matter only on devices that carry tunnel traffic. A device is assumed to carry
+    tunnels if it is promiscuous or has an IP address from vswitchctl.
     """
     if link.kind == TAP:
         return link.name, link.alias, link.promiscuous, link.master, link.up
@@ -70,14 +70,13 @@ def _details(link: Link) -> tuple[object, ...]:
 
 
 def outdates_cache(contents: Contents, kind: int, body: bytes) -> bool:
-    """Return whether a netlink event makes the cached settings of an unmanaged device outdated.
+    """Return whether a netlink event changes a cached setting of an unmanaged device, such as the MTU.
 
-    An example is a new MTU or IP address. The driver refreshes its cache at the next read, without notifying
-    the daemon.
+    These events only invalidate the cache. They do not trigger a reconciliation.
     """
     if kind == rtnl.RTM_NEWLINK and parse_link_header(body)[0] == socket.AF_UNSPEC:
         before = contents.by_index.get(parse_link_header(body)[1])
-        # TAP devices are skipped, because the driver does not use their MAC address or MTU.
+        # Ignore changes to the MAC address or MTU of a TAP device, because the driver needs neither.
         is_tracked = before is not None and before.kind != TAP
         return is_tracked and before is not None and _details(before) != _details(parse_link(body))
     return kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR) and _changes_addresses(
@@ -96,9 +95,9 @@ def _is_relevant_address_event(contents: Contents, kind: int, body: bytes) -> bo
 
 
 def _changes_addresses(contents: Contents, kind: int, address: Address) -> bool:
-    """Return whether a netlink event changes the set of the host's global IP addresses.
+    """Return whether a netlink event really adds or removes a global IP address of the host.
 
-    Some events change nothing, because the kernel announces a SLAAC address repeatedly.
+    The check is needed because the kernel sends repeated events for an unchanged SLAAC address.
     """
     is_cached = address.text in contents.everyones.get(address.index, frozenset())
     return contents.root and address.scope == RT_SCOPE_UNIVERSE and is_cached is (kind != rtnl.RTM_NEWADDR)

@@ -73,11 +73,11 @@ def _read_state(channel: Channel, name: str) -> LinkState:
 
 
 class UplinkDevices:
-    """Brings each uplink device up once, because Open vSwitch does not change a device's state.
+    """Brings up new uplink devices, because Open vSwitch does not bring up its ports itself.
 
-    A file records the ifindex of each device that has been brought up. A device that an administrator sets
-    down therefore stays down, even if the daemon restarts. The file must be in a directory that a reboot
-    clears.
+    Each device is brought up only once, so that an administrator can set it down later. A state file
+    remembers the handled devices across daemon restarts. Put that file in a directory that is cleared at
+    boot, such as /run.
     """
 
     def __init__(self, file: Path) -> None:
@@ -90,7 +90,7 @@ class UplinkDevices:
         """Bring up newly added uplink devices, and save the current list of uplinks in a state file."""
         indexes = {}
         for name in names:
-            with suppress(OSError):  # The device has just been deleted.
+            with suppress(OSError):  # Skip a device that no longer exists.
                 indexes[name] = socket.if_nametoindex(name)
         if indexes == self._brought_up:
             return

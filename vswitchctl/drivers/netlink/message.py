@@ -47,19 +47,20 @@ TC_H_INGRESS, RTM_F_FIB_MATCH, RTM_F_CLONED = 0xFFFFFFF1, 0x2000, 0x200
 UNFINISHED, DOOMED = 0x76000001, 0x76000002
 """The IDs of two Linux interface groups (IFLA_GROUP).
 
-A new device stays in the group UNFINISHED until it is configured, so that vswitchctl can find half-configured
-devices after a crash. Only tests use the group DOOMED.
+Devices are created in the group UNFINISHED, and leave it once they are configured. After a crash, that group
+therefore contains the half-configured devices.
+
+The group DOOMED is used only in tests.
 """
 
 ANY_NSID = 0xFFFFFFFF
-"""This is NETNSA_NSID_NOT_ASSIGNED from linux/net_namespace.h.
+"""The special namespace ID NETNSA_NSID_NOT_ASSIGNED (linux/net_namespace.h).
 
-In a request, the value makes the kernel choose a namespace ID. In a reply, the value means that the namespace
-has no ID.
+In a request, it asks the kernel to choose an ID. In a reply, it means that the namespace has no ID.
 """
 
 LO_INDEX = 1
-"""Loopback is the first device of every network namespace."""
+"""The ifindex of the loopback device, which is the same in every network namespace."""
 
 HEADER = struct.Struct("=IHHII")
 LINK = struct.Struct("=BxHiII")
@@ -100,7 +101,7 @@ def _message(kind: int, flags: int, body: bytes) -> bytes:
 
 
 request = _message
-"""This is the public name of the function that encodes a netlink request."""
+"""A public alias of `_message`, which encodes a netlink request."""
 
 
 def mac_bytes(mac: str) -> bytes:
@@ -109,10 +110,9 @@ def mac_bytes(mac: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class VethPeer:
-    """Describes the second interface of a new veth pair.
+    """The settings for the peer interface of a new veth pair.
 
-    `descriptor` is a file descriptor of the interface's namespace, or None if both interfaces are in the same
-    namespace.
+    To create the peer in another network namespace, set `descriptor` to a file descriptor of that namespace.
     """
 
     name: str
@@ -157,11 +157,11 @@ def new_veth(name: str, mtu: int, mac: str | None, peer: VethPeer) -> bytes:
 
 
 def new_bridge(name: str, mtu: int) -> bytes:
-    """Return the request that creates a Linux bridge with STP and multicast snooping disabled.
+    """Return the netlink request that creates a Linux bridge without STP and multicast snooping.
 
-    The kernel keeps adjusting a bridge's MTU until the MTU is changed explicitly (br_mtu_auto_adjust). To
-    force that change, the bridge starts with an MTU that is off by one. The caller must set the correct MTU
-    and bring the bridge up.
+    The bridge is deliberately created with an MTU that is off by one. The caller must correct the MTU and
+    bring the bridge up. This explicit MTU change stops the kernel from adjusting the MTU automatically
+    (br_mtu_auto_adjust).
     """
     return _message(
         rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, _new_link_attributes(name, mtu ^ 1) + _PLAIN_BRIDGE
@@ -169,9 +169,9 @@ def new_bridge(name: str, mtu: int) -> bytes:
 
 
 def disable_stp_and_snooping(name: str) -> bytes:
-    """Return the request that turns off STP and multicast snooping on a Linux bridge.
+    """Return the netlink request that turns off STP and multicast snooping on a Linux bridge.
 
-    The bridge then floods frames with unknown destinations.
+    Without snooping, the bridge floods multicast frames to all ports.
     """
     body = LINK.pack(0, 0, 0, 0, 0) + _text(IFLA["IFLA_IFNAME"], name) + _PLAIN_BRIDGE
     return _message(rtnl.RTM_NEWLINK, 0, body)
@@ -310,7 +310,7 @@ def delete_advertised_default_route() -> bytes:
 def new_nsid(descriptor: int) -> bytes:
     """Return the netlink request that assigns an ID (nsid) to a network namespace.
 
-    Namespace IDs are not global. Only the sender's own namespace can use the new ID.
+    The ID is valid only in the namespace from which the request is sent.
     """
     body = bytes(4) + _u32(NETNSA["NETNSA_FD"], descriptor)
     return _message(rtnl.RTM_NEWNSID, 0, body + _u32(NETNSA["NETNSA_NSID"], ANY_NSID))

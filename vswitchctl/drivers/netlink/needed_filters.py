@@ -1,7 +1,7 @@
-"""Decide which tc ingress filter each device needs to keep tenants out of the host's IP stack.
+"""Decide which tc ingress filter each device needs to protect the host from tenant traffic.
 
-The decision depends only on where a device is currently attached. It therefore also works for devices from an
-earlier vswitchctl release, and for devices that are moving between bridges.
+The decision is based on where a device is attached now, and needs no history. It is therefore correct even
+after an upgrade of vswitchctl, or while a device moves between bridges.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ KERNEL_DATAPATH: Final = "openvswitch"
 
 
 class NeededFilter(NamedTuple):
-    """A device and the tc ingress filter that vswitchctl must install on it.
+    """Describes which tc ingress filter vswitchctl must install on a device.
 
-    `kind` is None if the device must not have a filter from vswitchctl.
+    `kind` is the type of filter, or None for no filter.
     """
 
     link: Link
@@ -34,10 +34,9 @@ class NeededFilter(NamedTuple):
 def needed_filters(
     root: Contents, foreign: ForeignDevices, has_filter: Callable[[int], bool]
 ) -> Iterator[NeededFilter]:
-    """Yield the devices of the root namespace together with the tc ingress filters that they need.
+    """Decide which tc ingress filter each relevant host device needs, and yield the decisions.
 
-    Devices that vswitchctl never filters are skipped. The callback `has_filter` returns whether the device
-    with a given ifindex currently has vswitchctl's filter.
+    `has_filter(ifindex)` must return whether vswitchctl has already installed a filter on a device.
     """
     for link in root.by_index.values():
         owner = _bridge_owner(link, foreign) if link.kind == "bridge" else link.owner
@@ -61,10 +60,10 @@ def needed_filters(
 
 
 def is_host_port(owner: Owner) -> bool:
-    """Return whether a veth pair connects the host's own IP stack to a bridge.
+    """Return whether the veth pair with this owner connects the host's IP stack to a bridge.
 
-    The uplink option `shared_with_host` creates these pairs. They are the only veth pairs whose ownership tag
-    names a topology node instead of a link or network.
+    These pairs exist for uplinks with the option `shared_with_host`, and their owner is a topology node. All
+    other veth pairs are owned by a link or a network.
     """
     return owner.entity.startswith("nodes/")
 
@@ -108,8 +107,8 @@ def _tap_need(
     owner, bridge = link.marked, _linux_bridge_of(root, link)
     if is_kernel_port(root, link):
         return NeededFilter(link, owner, None)
-    # When libvirtd starts, it may move a TAP device from Open vSwitch to a Linux bridge.
-    # The interface group PLUGGED identifies the TAP devices that should be attached to Open vSwitch.
+    # vswitchctl puts the TAP devices that it attaches to Open vSwitch in the interface group PLUGGED.
+    # Keep the drop filter on a PLUGGED device, even if a libvirtd restart moved it to a Linux bridge.
     if owner is not None and (bridge is None or link.group == PLUGGED):
         return NeededFilter(link, owner, HostFilter.ALL)
     bridge_owner = None if bridge is None else _bridge_owner(bridge, foreign)

@@ -1,10 +1,10 @@
 """Create network namespaces in a background thread, before they are needed.
 
-Creation takes about half of the time that is needed to set up a namespace. Python releases its global
-interpreter lock meanwhile, so a second thread can configure namespaces in parallel.
+Creating a namespace takes about as long as configuring it. The two steps can run in parallel, because Python
+releases the GIL during the system call.
 
-A crash leaks no namespaces, because the kernel deletes an unnamed namespace when its last file descriptor is
-closed.
+The namespaces do not leak if the daemon crashes. They are held only by file descriptors, so the kernel
+deletes them when the process exits.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from vswitchctl.drivers.syscalls import unshare
 
 MAX_PREPARED_NAMESPACES = 16
-"""At most this many namespaces are created in advance."""
+"""The maximum number of network namespaces that are created before they are needed."""
 
 
 class NewNamespaces:
@@ -31,14 +31,17 @@ class NewNamespaces:
         self._coming = deque[Future[int]]()
 
     def take(self) -> int:
-        """Return a file descriptor of the next new namespace, which the caller must close. Raises OSError."""
+        """Return a file descriptor for a newly created network namespace.
+
+        The caller must close the descriptor. Raises OSError.
+        """
         while self._remaining and len(self._coming) < MAX_PREPARED_NAMESPACES:
             self._remaining -= 1
             self._coming.append(self._thread.submit(_create_namespace))
         return self._coming.popleft().result()
 
     def close(self) -> None:
-        """Stop the background thread, and delete the namespaces that were not used."""
+        """Stop creating namespaces in the background, and delete any unused namespaces."""
         self._thread.shutdown()
         for future in self._coming:
             if future.exception() is None:

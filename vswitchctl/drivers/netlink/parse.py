@@ -121,19 +121,19 @@ class Link:
 
     @property
     def owner(self) -> Owner | None:
-        """Return the topology object for which vswitchctl created this veth interface or bridge.
+        """Return the owner of this veth interface or bridge, for example the node 'nodes/web1'.
 
-        The object's name, such as 'nodes/web1', is stored in the interface alias. Return None if the device
-        is of a different type or is not managed by vswitchctl.
+        vswitchctl stores the owner in the interface alias. Return None for unmanaged devices and for other
+        device types.
         """
         return parse_alias(self.alias) if self.kind in CREATED_KINDS else None
 
     @property
     def tap_mark(self) -> tuple[Owner, str] | None:
-        """Return the two values that vswitchctl has saved in a TAP device's interface alias, or None.
+        """Parse the interface alias of a managed TAP device into (owner, original bridge).
 
-        The first value is the topology object that uses the device. The second value describes the Linux
-        bridge to which libvirt had attached the device, and is '' if there was no bridge.
+        The owner is the topology object, such as a VM, that uses the device. The original bridge is the Linux
+        bridge that libvirt chose, or '' if there was none. Return None for all other devices.
         """
         alias, _, former = self.alias.partition(" ")
         owner = parse_alias(alias) if self.kind == TAP else None
@@ -231,11 +231,11 @@ def _format_address(packed: bytes) -> str:
 
 
 def marked_addresses(bodies: Iterable[bytes]) -> Iterator[Address]:
-    """Yield the IP addresses that vswitchctl added, given a dump of a namespace's addresses.
+    """Parse a netlink address dump, and yield the IP addresses that vswitchctl added.
 
-    vswitchctl tags its addresses with the attribute IFA_PROTO. Linux before 5.18 lacks that attribute, so on
-    those kernels all global addresses are yielded. A newer kernel is recognizable because it always reports
-    IFA_PROTO on the loopback device.
+    vswitchctl tags its addresses with the attribute IFA_PROTO, which requires Linux 5.18. A kernel that
+    supports IFA_PROTO reports it at least on the loopback device. If no address has the attribute, assume an
+    older kernel and yield all global addresses.
     """
     addresses = [parse_address(body) for body in bodies]
     has_protocols = any(address.protocol is not None for address in addresses)

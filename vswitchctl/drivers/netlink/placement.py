@@ -37,7 +37,7 @@ def plan_placement(host: HostNamespaces, bridges: Sequence[Change], veths: Seque
     owned = ends_by_owner(host.contents)
     for change in veths:
         _place_pair(host, change, owned, placement)
-    # Do not reuse a veth pair if either interface will be deleted because of a name conflict.
+    # Reuse a veth pair only if neither of its interfaces is scheduled for deletion.
     placement.pairs = {
         change_id: pair
         for change_id, pair in placement.pairs.items()

@@ -1,8 +1,8 @@
-"""Use pyroute2 for infrequent netlink requests.
+"""Helpers for netlink requests that use pyroute2 because they need not be fast.
 
-For a simple request, use `call_iproute`. If a request belongs to a batch or to a particular namespace, encode
-it with `encode_request` and send it through the driver's netlink connection (`Channel`). Unlike pyroute2,
-that connection retries interrupted dumps.
+`call_iproute` sends a simple request directly. `encode_request` only encodes a request, which the caller then
+sends through a `Channel`. Use a `Channel` to batch requests, to reach another namespace, or to retry
+interrupted dumps.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ def link_speeds(names: Collection[str]) -> dict[str, int]:
     for name in names:
         try:
             megabits = int((DEVICES / name / "speed").read_text())
-        except (OSError, ValueError):  # The device does not exist or is down.
+        except (OSError, ValueError):  # Skip a device that is missing or down.
             continue
         if megabits > 0:
             speeds[name] = megabits * 10**6

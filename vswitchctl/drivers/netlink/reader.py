@@ -44,7 +44,7 @@ from vswitchctl.model.state.resources import (
 
 
 def read_contents(channel: Channel, namespace: str) -> Contents:
-    """Read the devices of one namespace, and also its addresses and routes if they are needed."""
+    """Read the devices of a network namespace, with the addresses and routes relevant to vswitchctl."""
     by_index = {link.index: link for link in map(parse_link, channel.dump(rtnl.RTM_GETLINK))}
     ends = [link for link in by_index.values() if link.kind == "veth" and link.owner is not None]
     has_tun = namespace != ROOT and any(link.tun and link.marked for link in by_index.values())
@@ -58,7 +58,7 @@ def read_contents(channel: Channel, namespace: str) -> Contents:
     # vswitchctl recognizes the IP addresses that it added by the attribute IFA_PROTO.
     # Linux before 5.18 lacks IFA_PROTO, so vswitchctl treats all of the host's addresses as unmanaged there.
     own_addresses = _by_index(address for address in global_addresses if address.protocol == ROUTE_PROTOCOL)
-    # The host's routing table may be huge, so read it only if vswitchctl manages one of the host's addresses.
+    # Skip the host's routing table, which may be huge, unless vswitchctl added an address to the host.
     routes = map(parse_route, channel.dump(rtnl.RTM_GETROUTE) if own_addresses or not is_root else ())
     return Contents(
         links={link.name: link for link in by_index.values()},
@@ -84,8 +84,8 @@ def _by_index(addresses: Iterable[Address]) -> dict[int, frozenset[str]]:
 def read_taps(channel: Channel, before: Contents, indexes: Iterable[int]) -> Contents | None:
     """Read the given TAP devices from the kernel, and return an updated copy of the cache.
 
-    Return None if an ifindex belongs, or used to belong, to a non-TAP device. The caller must then reload the
-    whole namespace, including its IP addresses.
+    This shortcut works only for TAP devices. If it encounters another type of device, it returns None, and
+    the caller must reload the whole namespace.
     """
     by_index = dict(before.by_index)
     for index in indexes:
@@ -110,14 +110,14 @@ def _read_link(channel: Channel, index: int) -> Link | None:
 def _tx_checksum(channel: Channel, link: Link) -> bool:
     try:
         return kernel.tx_checksum(channel.fileno(), link.name)
-    except OSError:  # The device has just been deleted, and a netlink event will report that.
+    except OSError:  # The device was just deleted. The driver will receive an event for the deletion.
         return True
 
 
 def _is_forwarding(namespace: str) -> bool:
     try:
         return run_in_namespace(namespace, kernel.forwards)
-    except OSError:  # The namespace has just been deleted, and an event will report that.
+    except OSError:  # The namespace was just deleted. The driver will receive an event for the deletion.
         return False
 
 
@@ -160,9 +160,9 @@ def are_peers(a: LocatedLink, b: LocatedLink, contents: Mapping[str, Contents]) 
 
 
 def _unmarked_peers(ends: Sequence[LocatedLink], contents: Mapping[str, Contents]) -> Iterator[LocatedLink]:
-    """Yield each veth peer in the root namespace that has lost vswitchctl's ownership tag.
+    """Yield the peers of the given veth interfaces if the peers have lost their ownership tag.
 
-    Only the peers of the given interfaces are checked.
+    Only peers in the root namespace are considered.
     """
     for end in ends:
         link = contents[ROOT].by_index.get(end.link.peer)
@@ -195,7 +195,7 @@ def find_veth_pairs(contents: Mapping[str, Contents]) -> VethPairs:
             veth_pairs.whole[key] = VethSpec(owner, *specs)
         else:
             veth_pairs.broken[key] = specs
-            # A veth interface without an ownership tag still belongs to vswitchctl if its peer has the tag.
+            # If only one interface of a veth pair is tagged as managed, treat both interfaces as managed.
             veth_pairs.ends.update((end.link.name, owner) for end in _unmarked_peers(ends, contents))
     return veth_pairs
 
@@ -214,8 +214,8 @@ class Assembler:
     ) -> ObservedNetlink:
         """Combine the devices, addresses and routes of all namespaces into one snapshot of the host.
 
-        The argument `names` lists the files in /run/netns that belong to other programs or are left over from
-        a crash.
+        `contents` holds the state of the managed namespaces. `names` lists all other entries in /run/netns,
+        such as the namespaces of other programs.
         """
         inputs = (*contents, *(namespace_contents.but_taps for namespace_contents in contents.values()))
         if self._known is None or self._known[0] != inputs:
@@ -237,8 +237,8 @@ def _assemble(
     for name, bridge in taps.items():
         mark = root.links[name].tap_mark
         if mark is not None:
-            # An nftables rule isolates the TAP devices in the interface group PLUGGED from Linux bridges.
-            # A managed TAP device must be in the interface group PLUGGED, unless it is in a Linux bridge.
+            # TAP devices for Open vSwitch must be in the interface group PLUGGED, which nftables isolates.
+            # Report a TAP device as down if its interface group is wrong, so that the daemon repairs it.
             has_correct_group = (root.links[name].group == PLUGGED) is not bool(bridge)
             state.taps[name] = TapSpec(*mark, master=bridge, up=root.links[name].up and has_correct_group)
     state.host_ports.update(_host_ports(root))
@@ -275,9 +275,9 @@ def _host_ports(root: Contents) -> Iterator[tuple[str, HostPortSpec]]:
 
 
 def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
-    """Yield the devices of the root namespace with their IP addresses.
+    """Yield the name and settings of each device in the root namespace, including its IP addresses.
 
-    TAP devices and the devices of vswitchctl are included only if they have an address.
+    A device without addresses is skipped if it is a TAP device or was created by vswitchctl.
     """
     empty, peers = frozenset[str](), _peers(root)
     for link in root.links.values():
@@ -294,9 +294,9 @@ def _devices_with_addresses(root: Contents) -> Iterator[tuple[str, Device]]:
 
 
 def _peers(root: Contents) -> Mapping[int, set[str]]:
-    """Return the names of each host device's veth peers, keyed by the device's ifindex.
+    """Map the ifindex of each host device to the names of the veth peers that it is connected to.
 
-    The peers of a Linux bridge's ports are listed under the bridge itself.
+    For example, if veth0 is a port of the Linux bridge br0, the peer of veth0 is listed under br0.
     """
     peer_names = defaultdict[int, set[str]](set)
     for link in root.links.values():

@@ -46,18 +46,19 @@ class Remover(Work):
     def _tun(self, change: Change) -> Iterator[LocatedLink]:
         """Yield the TUN device to delete, if it still exists and belongs to vswitchctl.
 
-        Deleting the device's namespace is not enough, because a process may keep the namespace alive.
+        The device is deleted explicitly, even if its namespace is being deleted. A running process could
+        otherwise keep both alive.
         """
         link = self.host.link(str(change.key), change.observed.name)
         if link is not None and link.tun is not None and link.marked == change.owner:
             yield LocatedLink(str(change.key), link)
 
     def _links(self, ends: Sequence[LocatedLink]) -> Sequence[LocatedLink]:
-        """Return the interfaces that must be deleted to remove a veth pair.
+        """Choose which interfaces to delete in order to remove a veth pair.
 
-        For an intact pair, one interface is enough. Only interfaces in namespaces that will remain are
-        chosen. Deleting a namespace does not reliably remove a pair, because a process can keep the namespace
-        alive.
+        Deleting one interface of an intact pair removes both. Interfaces are skipped if their namespace is
+        about to be deleted. Their peers are still deleted explicitly, because a running process can keep a
+        deleted namespace alive.
         """
         staying = [end for end in ends if end.namespace not in self._dropping]
         is_pair = len(ends) == 2 and are_peers(ends[0], ends[1], self.host.contents)
@@ -70,7 +71,7 @@ class Remover(Work):
         if owner != change.owner:
             return
         self.touched.add(name)
-        # Have the driver close its netlink sockets, which would keep the deleted namespace alive.
+        # Ask the driver to close its sockets in this namespace, so that the kernel can destroy it.
         self.host.dropped.add(name)
         try:
             kernel.delete_namespace(name)

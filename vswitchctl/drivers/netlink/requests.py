@@ -15,17 +15,19 @@ from vswitchctl.drivers.netlink.reader import LocatedLink
 from vswitchctl.model.state.changes import Change, Failure
 
 DELETION_GROUPS = range(0x76000100, 0x7F000000)
-"""Before a bulk deletion, the devices are moved into a device group (IFLA_GROUP) from this range.
+"""The range of interface group IDs (IFLA_GROUP) that are used to delete many devices at once.
 
-The range is far from the small group numbers that operators use.
+The driver moves the devices into one group and then deletes the group. The IDs are large, to avoid the groups
+that administrators use.
 """
 
 
 @dataclass(slots=True)
 class Batch:
-    """Collects netlink requests that are sent to one network namespace together.
+    """A batch of netlink requests for one network namespace.
 
-    For error reports, the batch remembers which configuration change caused each request.
+    Each request is stored with the configuration change that it implements, so that an error can name that
+    change.
     """
 
     changes: list[Change] = field(default_factory=list)
@@ -94,8 +96,8 @@ class Work:
         by_namespace: dict[str, dict[str, Change | None]] = defaultdict(dict)
         for located, change in doomed.items():
             by_namespace[located.namespace][located.link.name] = change
-        # Start with the root namespace, whose empty name sorts first.
-        # Deleting a veth interface in the root namespace also deletes its peer in another namespace.
+        # Process the root namespace first. Its name is '', so sorting puts it at the front.
+        # When the kernel deletes a veth interface, it deletes the peer too, even in another namespace.
         for namespace in sorted(by_namespace):
             self._delete_in(namespace, by_namespace[namespace])
 

@@ -36,10 +36,10 @@ def alias(spec: TapSpec) -> str:
 
 
 def plug_taps(work: Work, changes: Sequence[Change]) -> None:
-    """Remove each TAP device from the Linux bridge where libvirt put it, and bring the device up.
+    """Take over TAP devices from libvirt, and bring them up.
 
-    The device is first tagged as managed by vswitchctl. If the desired state specifies a Linux bridge, the
-    device joins that bridge. Missing devices are skipped.
+    Each device is tagged as managed by vswitchctl, and removed from libvirt's Linux bridge. If the desired
+    state names another Linux bridge, the device is attached to that bridge. Missing devices are skipped.
     """
     batch = Batch()
     if any(not change.desired.master for change in changes):
@@ -101,16 +101,18 @@ def restore_taps(work: Work, changes: Sequence[Change]) -> None:
     returned = {change.key for change in changes}
     remaining = (link for name, link in work.host.contents[ROOT].links.items() if name not in returned)
     if not any(link.group == PLUGGED for link in remaining):
-        with suppress(OSError):  # Some kernels do not support nftables for bridges.
+        with suppress(OSError):  # Ignore errors, because the kernel may lack nftables for bridges.
             unguard()
     work.done(len(changes))
 
 
 def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
-    """Add a tc ingress filter to each TAP device before the device leaves a Linux bridge or comes up.
+    """Add tc ingress filters to TAP devices, so that VM traffic cannot reach the host's IP stack.
 
-    The filter keeps VM traffic away from the host's IP stack. Devices that are already up and in no bridge
-    are handled later. They may be about to join the Open vSwitch kernel datapath, where no filter is needed.
+    The filter must be in place before a device comes up or leaves a Linux bridge.
+
+    If a device is already up and unattached, its filter is postponed. The device may be about to join the
+    Open vSwitch kernel datapath, which needs no filter.
     """
     root, filters = work.host.contents[ROOT], dict[int, HostFilter]()
     for change in changes:
@@ -118,7 +120,7 @@ def _add_tap_filters(work: Work, changes: Sequence[Change]) -> None:
         if link is None or (link.alias and link.tap_mark is None) or is_kernel_port(root, link):
             continue
         if change.desired.master in root.links and root.links[change.desired.master].owner is None:
-            continue  # Skip the tc filter if the TAP device joins a bridge that vswitchctl did not create.
+            continue  # Do not filter a TAP device that joins an unmanaged Linux bridge.
         if change.desired.master:
             filters[link.index] = HostFilter.LINK_LOCAL
         elif link.master or not link.up:

@@ -1,8 +1,8 @@
-"""Create TUN devices in vswitchctl's namespaces, for programs that process IP packets.
+"""Create TUN devices in the network namespaces that vswitchctl manages.
 
-vswitchctl recognizes its devices by their interface alias, but can set the alias only after creating a TUN
-device. A crash can therefore leave a TUN device that has the right name but no alias. vswitchctl reuses that
-device.
+vswitchctl first creates a device, and then writes an ownership tag into its interface alias. A crash between
+these steps leaves the device untagged. An untagged TUN device is therefore reused if it has the expected
+name.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Configure the IP address of the host's tunnel endpoint (VTEP).
 
-If the NIC that carries the tunnels lacks the address, vswitchctl adds the address and tags it with IFA_PROTO.
-An existing address is left unchanged.
+vswitchctl adds the VTEP address to the NIC that carries the tunnels, unless the NIC already has it. The
+attribute IFA_PROTO marks the address as added by vswitchctl.
 
-With the userspace datapath, the NIC's Open vSwitch bridge needs the address too, because the datapath reads
-its addresses from the kernel. The bridge's Linux interface exists only to hold the address. It stays down and
-has no routes, not even in the local table (see `drivers/processes/tunnel_routes.py`).
+The userspace datapath of Open vSwitch looks for the VTEP address on the bridge's Linux interface. With that
+datapath, the address is therefore added to the bridge's interface too. The interface carries no traffic: it
+stays down and has no routes in any table (see `drivers/processes/tunnel_routes.py`).
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ detection (addrconf_dad_work in net/ipv6/addrconf.c).
 
 
 def set_underlays(work: Work, changes: Sequence[Change]) -> None:
-    """Give each underlay device its desired addresses and routes."""
+    """Configure the IP addresses and routes of the devices that carry tunnel traffic."""
     batch, root = Batch(), work.host.contents[ROOT]
-    # Remember the ifindex of each underlay bridge, and the IP addresses that it had before this update.
+    # For each bridge that carries tunnels, store its ifindex and its previous IP addresses.
     bridges: dict[object, tuple[int, frozenset[str]]] = {}
     for change in changes:
         spec: UnderlaySpec = change.desired
@@ -72,7 +72,7 @@ def set_underlays(work: Work, changes: Sequence[Change]) -> None:
 
 
 def _local_route_deletion(index: int, address: str) -> bytes:
-    """Return the request that deletes the kernel's local route for an address, but keeps the address."""
+    """Return the netlink request that deletes an IP address's route from the `local` routing table."""
     ip = ip_interface(address).ip
     fields = {
         "family": socket.AF_INET if ip.version == 4 else socket.AF_INET6,
@@ -85,7 +85,10 @@ def _local_route_deletion(index: int, address: str) -> bytes:
 
 
 def _delete_local_route(work: Work, change: Change, index: int, address: str, patience: float) -> None:
-    """Delete the local route of an address, waiting up to `patience` seconds for the route to appear."""
+    """Delete an IP address's route from the `local` routing table.
+
+    The kernel may not have added the route yet, so retry for up to `patience` seconds.
+    """
     request, deadline = _local_route_deletion(index, address), time.monotonic() + patience
     while (error := work.host.channels[ROOT].run([request])[0]) is not None:
         if error.errno != errno.ESRCH:
@@ -115,11 +118,10 @@ def clear_underlays(work: Work, changes: Sequence[Change]) -> None:
 def _set_routes(
     change: Change, present: frozenset[RouteSpec], wanted: frozenset[RouteSpec], batch: Batch
 ) -> None:
-    """Add netlink requests to `batch` that delete stale routes and add missing routes.
+    """Add netlink requests to `batch` that delete vswitchctl's stale routes and add missing routes.
 
-    Only vswitchctl's own routes are deleted. As a precaution, each missing route is deleted before it is
-    added. The kernel may still have that route, because a route can outlive the host's address in the
-    gateway's subnet.
+    A route that seems to be missing may still exist, because the kernel can keep a route after the related IP
+    address is removed. Each request to add a route is therefore preceded by a request to delete it.
     """
     for route in sorted(present ^ wanted, key=str):
         name = f"route {route.to} via {route.via}"

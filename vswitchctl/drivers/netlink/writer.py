@@ -43,12 +43,14 @@ MAX_ALIAS_BYTES = 255
 """An interface alias has at most this many bytes (IFALIASZ in linux/if.h, minus the final NUL)."""
 
 NO_IPV6_ERRNOS = frozenset({errno.EAFNOSUPPORT, errno.EOPNOTSUPP})
-"""A request to disable IPv6 link-local addresses fails with these harmless errors if the kernel lacks IPv6.
+"""These errors mean that the kernel has no IPv6 support.
+
+The driver ignores them when it disables IPv6 link-local addresses.
 """
 
 
 class Writer(Work):
-    """Creates or updates kernel objects to match the desired state, and reuses veth pairs if possible."""
+    """Creates and updates network namespaces, devices and routes to match the desired state."""
 
     def run(self, changes: Sequence[Change]) -> None:
         by_kind: dict[Kind, list[Change]] = defaultdict(list)
@@ -58,7 +60,7 @@ class Writer(Work):
                 self.done(1)
             else:
                 by_kind[change.kind].append(change)
-        # Take a fast path if only TAP devices change, because a starting VM is waiting for its network.
+        # If only TAP devices change, skip the other steps, so that a booting VM is connected quickly.
         if by_kind.keys() <= {Kind.TAP}:
             tap_plugging.plug_taps(self, by_kind[Kind.TAP])
             return
@@ -112,8 +114,8 @@ class Writer(Work):
     def _adopt(self, descriptor: int, name: str, spec: NamespaceSpec) -> Channel:
         """Enter a new network namespace, tag it as managed by vswitchctl, and give it a name.
 
-        Return a netlink connection to the namespace. The driver subscribes to events later, so that it is not
-        notified of its own setup work. Raises OSError.
+        Return a netlink connection to the namespace. The connection does not receive events yet, because the
+        driver's own setup would cause needless events. Raises OSError.
         """
         with ExitStack() as opened, ExitStack() as unfinished:
             opened.callback(os.close, descriptor)
@@ -140,7 +142,7 @@ class Writer(Work):
         placement = plan_placement(self.host, bridges, veths)
         reused = {end for pair in placement.pairs.values() for end in pair}
         for unmarked in self.unfinished():
-            # Delete each device that a crash left half-configured, unless the device can be reused.
+            # A crash may have left half-configured devices. Delete them unless they can be reused.
             if unmarked not in reused:
                 placement.doomed.setdefault(unmarked, None)
         for change, reason in placement.refused:
@@ -184,7 +186,7 @@ class Writer(Work):
         for change in self.good(ready):
             for end in _ends(change):
                 self._set_end(change, end, batches[end.namespace])
-        # Bring up the host side of each veth pair first, so that the namespace side has a carrier at once.
+        # Configure the root namespace first, so that veth peers have a carrier as soon as they come up.
         for namespace in sorted(batches):
             self.send(namespace, batches[namespace])
         for change in self.good(ready):
@@ -212,7 +214,7 @@ class Writer(Work):
         """Install the tc ingress filters that protect the host's IP stack, before new devices come up."""
         by_index = {}
         for name, kind in filters.items():
-            with suppress(OSError):  # Skip a missing device, because configuring it will report the error.
+            with suppress(OSError):  # Skip a missing device. A later step reports the error.
                 by_index[self.host.channels[ROOT].index(name)] = kind
         self.filters.prepare(by_index)
 
@@ -284,7 +286,7 @@ class Writer(Work):
             end.name,
             alias=change.desired.owner.alias,
             up=True,
-            # A new veth interface already got its MTU and MAC address when it was created.
+            # Set the MTU and MAC address only on a reused interface. A new interface already has them.
             mtu=end.mtu if before is not None else None,
             mac=end.mac if before is not None else None,
             master=0 if before is not None and before.master and master is None else master,
@@ -295,7 +297,7 @@ class Writer(Work):
         set_addresses(change, index, end.addresses, current_addresses, batch)
 
     def _before(self, change: Change, end: VethEnd) -> VethEnd | None:
-        """Return the cached state of a veth interface, or None if the pair has just been created."""
+        """Return the settings that a veth interface had before this update, or None if it is new."""
         reused = self._placement.pairs.get(id(change))
         if reused is None:
             return None
@@ -314,7 +316,7 @@ class Writer(Work):
             )
 
     def _replace_tuns(self, changes: Sequence[Change]) -> None:
-        """Delete the TUN devices that must be recreated."""
+        """Delete each TUN device that cannot be updated in place. A later step creates it again."""
         to_delete: dict[LocatedLink, Change | None] = {}
         for change in changes:
             if change.observed is not None and tuns.must_recreate(change.observed, change.desired):
@@ -339,8 +341,8 @@ class Writer(Work):
             batch = Batch()
             for spec in sorted(current_routes - wanted, key=_route_order, reverse=True):
                 batch.add(change, message.route(spec, add=False), {errno.ESRCH}, _describe_route(spec))
-            # A gateway outside the subnet needs an on-link route.
-            # With an on-link gateway, new routes overwrite manually added routes to the same destinations.
+            # A route without a next hop (an on-link route) is used to reach a gateway outside the subnet.
+            # If an on-link route is configured, overwrite any manually added routes that conflict.
             has_on_link_route = any(not spec.via for spec in wanted)
             devices = self._devices(namespace) if has_on_link_route and wanted - current_routes else {}
             for spec in sorted(wanted - current_routes, key=_route_order):
@@ -363,7 +365,7 @@ class Writer(Work):
     def _keep_routes(self, namespace: str, before: Contents) -> None:
         """Restore the routes that the kernel deleted when an interface was recreated."""
         lost = sorted(before.routes - self._routes_now(namespace), key=str)
-        # Errors are ignored here, because the next read of the namespace detects any missing route.
+        # Ignore errors. If a route is still missing, the driver notices when it next reads the routes.
         self.host.channels[namespace].run([message.route(spec, add=True) for spec in lost])
 
     def _devices(self, namespace: str) -> dict[str, int]:
@@ -386,9 +388,10 @@ def _loopback_request(spec: NamespaceSpec) -> bytes:
 
 
 def _descriptor(home: VethEnd, end: VethEnd, opened: dict[str, int]) -> int | None:
-    """Return a file descriptor of the namespace in which to create a veth pair's second interface.
+    """Return a file descriptor for the network namespace of the veth interface `end`.
 
-    Return None if both interfaces belong in the same namespace. The dictionary `opened` caches descriptors.
+    Return None if `end` is in the same namespace as its peer, `home`. Open descriptors are cached in
+    `opened`.
     """
     if end.namespace == home.namespace:
         return None

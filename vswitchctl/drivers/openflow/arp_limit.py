@@ -17,9 +17,10 @@ Requests for known neighbours and for unknown neighbours are counted separately.
 """
 
 Budget = tuple[str, bytes, int]
-"""The key of an ARP rate limit counter: (bridge, tenant, whether the neighbour is known).
+"""The key under which ARP requests are counted for rate limiting.
 
-Known neighbours have a separate counter, so that a subnet scan cannot delay the refresh of their ARP entries.
+The key consists of the bridge, the tenant, and whether the target's MAC address is already known. A subnet
+scan asks for unknown addresses, so it cannot use up the quota for refreshing existing ARP entries.
 """
 
 
@@ -31,7 +32,10 @@ class ArpLimit:
         self._used = Counter[Budget]()
 
     def admit(self, packet: PacketIn, now: float) -> bool:
-        """Return whether the packet-in may cause an ARP request, and count the request if so."""
+        """Return whether the rate limit allows sending an ARP request for this packet.
+
+        An allowed request counts towards the limit.
+        """
         while self._sent and next(iter(self._sent.values())) <= now - REQUEST_INTERVAL:
             (budget, _, _), _ = self._sent.popitem(last=False)
             self._used[budget] -= 1

@@ -44,8 +44,8 @@ _MONITOR_ID = 1
 _ABBREVIATED, _PAUSED, _RESUMED = 4, 5, 6
 """The codes of three flow monitor events (ofp_flow_update_event, OpenFlow 1.4.1 section 7.3.5.17).
 
-The switch sends "abbreviated" for a flow that the daemon's own session changed. Between "paused" and
-"resumed", notifications of flow changes are lost.
+ABBREVIATED reports a flow change that the daemon made itself. PAUSED means that the switch has stopped
+reporting flow changes. RESUMED means that reporting has started again.
 """
 
 _UPDATE = Struct(">HHB")
@@ -122,7 +122,7 @@ class Channel:
         """Enable packet-ins for this session, and install the meter that limits their rate."""
         xids = self.reserve(4)
         self._limit_xids = (xids[0], xids[1])
-        # The packet-in meter may already exist, so add it, ignore any error, and then modify it.
+        # Adding the meter fails if it already exists, so always send a modify request as well.
         add_meter, modify_meter = limit(xids[0], modify=False), limit(xids[1], modify=True)
         self._send(add_meter + modify_meter + set_packet_in_format(xids[2]) + set_config(xids[3]))
 
@@ -236,10 +236,10 @@ class Channel:
                 self._on_port(self.bridge, *port)
 
     def _handle_unawaited_error(self, xid: int) -> bool:
-        """Handle the switch's refusal of a packet-out, or of the meter that rate-limits packet-ins.
+        """Handle an OpenFlow error for a request that was sent without waiting for the reply.
 
-        No caller waits for these requests, so no exception is raised. Return False if the transaction ID
-        `xid` belongs to a different kind of request.
+        This applies to packet-outs, and to the requests that set up the packet-in rate limit. Return whether
+        the transaction ID `xid` belongs to one of these requests.
         """
         if xid == PACKET_OUT_XID:
             LOG.debug(
@@ -281,10 +281,10 @@ def _has_more_parts(reply: Reply) -> bool:
 
 
 def reports_drift(updates: bytes) -> bool:
-    """Return whether flow monitor updates show that another program has changed flows.
+    """Return whether OpenFlow flow monitor updates show that another program has changed flows.
 
-    The tables that the switch fills itself with learn actions are ignored. A malformed update counts as a
-    change, so that the daemon reads the flows again.
+    Flows from `learn` actions do not count, so their tables are ignored. Return True for a malformed update,
+    so that the daemon reads all flows again.
     """
     offset = 0
     while offset < len(updates):

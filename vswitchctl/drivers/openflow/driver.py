@@ -54,7 +54,7 @@ from vswitchctl.pipeline.punt import PacketIn, PacketOut
 from vswitchctl.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
-"""A request waits this many seconds for the OpenFlow session to be established."""
+"""The maximum number of seconds that a request waits for the OpenFlow connection to open."""
 
 T = TypeVar("T")
 
@@ -87,11 +87,10 @@ class OpenFlowDriver:
     ) -> None:
         """Create the OpenFlow driver without connecting to any bridge.
 
-        The argument `doors` locates the switch. Pass the socket directory of a local switch, or a
-        `Transports` object for a remote switch.
+        For a local switch, `doors` is the directory that contains its sockets. For a remote switch, `doors`
+        is a `Transports` object.
 
-        The argument `former` is a file path. The driver saves the counters of deleted flows there, so that
-        they survive a restart.
+        `former` is the path of a file that stores the counters of deleted flows across restarts.
         """
         if isinstance(doors, Path):
             self._transports: Transports = LocalTransports(lambda: doors)
@@ -118,10 +117,10 @@ class OpenFlowDriver:
         self.connect(())
 
     def connect(self, bridges: Collection[str]) -> None:
-        """Set the bridges with which the driver maintains OpenFlow sessions.
+        """Maintain OpenFlow sessions with the given bridges, and disconnect from other bridges.
 
-        New sessions open in the background, and lost sessions reconnect automatically. The sessions of
-        unlisted bridges are closed, except for the permanent sessions that the method `keep` has opened.
+        Sessions open in the background and reconnect automatically. Bridges that were passed to `keep()`
+        always stay connected.
         """
         bridges = self._permanent_bridges.union(bridges)
         with self._changed:
@@ -149,10 +148,10 @@ class OpenFlowDriver:
         return {bridge: self._no_session_error(bridge) for bridge in missing}
 
     def read(self, bridge: str, timeout: float = REPLY_TIMEOUT) -> ObservedFlows:
-        """Read all flows of the bridge. Raises Unreachable if the switch is silent for `timeout` seconds.
+        """Read all flows of the bridge. Raises Unreachable if no reply arrives for `timeout` seconds.
 
-        A large dump is not atomic, so another program may change flows during the dump. The driver then calls
-        its `on_change` callback.
+        Large flow tables are not read atomically. If another program changes flows during the read, the
+        driver reports the change through `on_change`.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             return parse_flow_stats(dump_all_flows(channel, timeout), self._sent.pop(bridge, None))
@@ -239,19 +238,20 @@ class OpenFlowDriver:
         *,
         blank: bool = False,
     ) -> list[FlowFailure]:
-        """Add, replace and delete vswitchctl's flows atomically, and return the refused flows.
+        """Add, replace and delete flows atomically, and return the flows that the switch rejected.
 
-        Set `blank` if vswitchctl has no flows in the bridge yet. The driver then uses several OpenFlow
-        bundles instead of one, which is faster.
+        Pass `blank=True` if the bridge has no flows from vswitchctl yet. For speed, the update is then split
+        into several OpenFlow bundles.
 
-        To preserve the counters of deleted flows, list their cookies in `counted`.
+        `counted` is a collection of flow cookies. When the driver deletes a flow with one of these cookies,
+        it saves the flow's counters.
 
-        Raises Unreachable if the session is lost, and ApplyError if the switch refuses a whole bundle.
+        Raises Unreachable if the session is lost, and ApplyError if the switch rejects a whole bundle.
         """
         with self._channel(bridge) as channel, self._translate_parse_errors(bridge):
             counted_flows = tuple(FlowDump(flows_of(channel, counted, REPLY_TIMEOUT))) if counted else ()
             if blank:
-                # Remember the sent flows, so that the next flow dump need not store a second copy of them.
+                # Keep these flow objects. Reusing them saves memory when the flows are read back.
                 self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
             deleted_keys = frozenset(remove) - {failure.key for failure in refused}
@@ -271,12 +271,15 @@ class OpenFlowDriver:
             return rehearse(channel, flows, self._limits.silence)
 
     def rehearse_apart(self, bridge: str, flows: FlowTable) -> list[FlowFailure]:
-        """Return the flows that the switch would refuse. The dry run uses its own temporary session."""
+        """Do a dry run on a temporary OpenFlow connection, and return the flows that the switch rejects."""
         with self._temporary_driver(bridge) as driver:
             return driver.rehearse(bridge, flows)
 
     def read_apart(self, bridge: str) -> ObservedFlows:
-        """Read all flows of the bridge over a temporary OpenFlow session that triggers no callbacks."""
+        """Read all flows of the bridge through a separate, temporary OpenFlow connection.
+
+        Opening and closing that connection does not trigger the driver's callbacks.
+        """
         with self._temporary_driver(bridge) as driver:
             return driver.read(bridge)
 
@@ -338,10 +341,10 @@ class OpenFlowDriver:
 
     @contextlib.contextmanager
     def listening(self, opcode: int, listener: Callable[[PacketIn], None]) -> Iterator[None]:
-        """Pass one kind of packet-in to the callback `listener` during the `with` block.
+        """Call `listener` for each packet-in with the given opcode while the `with` block runs.
 
-        Flows label each packet-in with an opcode that gives its purpose, such as logging. Each opcode can
-        have only one callback. The callback must not block.
+        The opcode says why a flow sent the packet to the controller, for example for logging. Each opcode can
+        have only one listener. The listener must not block.
         """
         listeners = {} if self._packets is None else self._packets.listeners
         listeners[opcode] = listener
@@ -389,7 +392,7 @@ class OpenFlowDriver:
         if self._packets is not None:
             self._packets.close()
 
-    # The thread of each OpenFlow session calls `session_up`, `session_down` and `message`.
+    # Each OpenFlow session calls the following event handlers from its own thread.
 
     def session_up(self, bridge: str, send: Send) -> None:
         packets = self._packets
@@ -398,7 +401,7 @@ class OpenFlowDriver:
         channel.monitor()
         if packets is not None:
             channel.ask_for_packets()
-        # Report the new session before any thread can use it, to avoid a second dump of the flows.
+        # Call `on_change` before other threads can use the session, or the flows might be read twice.
         self._on_change(bridge)
         with self._changed:
             self._channels[bridge] = channel

@@ -36,24 +36,25 @@ The dump is split by cookie, so unevenly distributed cookies can make a request 
 """
 
 MAX_SPLIT_BITS = 8
-"""The maximum number of bits in the cookie mask that splits a table's dump into smaller requests.
+"""A flow table is read in at most 2 ** MAX_SPLIT_BITS requests.
 
-Each bit doubles the number of requests, and ovs-vswitchd scans the whole table for each request.
+The number is limited because ovs-vswitchd scans the whole table for each request.
 """
 
 _SPLIT_BITS = tuple(
     1 << bit for pair in zip(range(RULE_BITS, 64), range(RULE_BITS), strict=False) for bit in pair
 )
-"""A large flow dump is split into smaller requests by filtering on these bits of the flow cookie.
+"""The bits of the flow cookie that are used to split a large flow dump into smaller requests.
 
-A cookie contains a name hash and a rule number. The bits are taken from the two fields alternately.
+A cookie has two fields that vary: the hash of an object's name, and a rule number. This tuple alternates
+between the bits of these two fields.
 """
 
 PAUSE_FRACTION = 0.5
-"""A flow dump pauses between requests, so that ovs-vswitchd can forward waiting packets.
+"""The pause between two requests of a flow dump, as a fraction of the last request's duration.
 
-The pause is this fraction of the time that the last request took. A short pause is enough, because a port
-buffers only a few hundred packets, and forwarding them takes less than 1 ms.
+ovs-vswitchd forwards waiting packets during the pause. A port buffers only a few hundred packets, which take
+less than 1 ms to forward, so the pause can be short.
 """
 
 MAX_PAUSE = 0.01
@@ -74,14 +75,20 @@ class Portion(NamedTuple):
 
 
 def portions(counts: Mapping[int, int]) -> list[Portion]:
-    """Split a dump of all flows into small requests. `counts` maps each table to its number of flows."""
+    """Plan a series of small requests that together read all flows of a bridge.
+
+    `counts` holds the number of flows in each table.
+    """
     if sum(counts.values()) <= MAX_PORTION_FLOWS:
         return [Portion()]
     return split_tables(counts, counts)
 
 
 def split_tables(counts: Mapping[int, int], tables: Collection[int]) -> list[Portion]:
-    """Split a dump of `tables` into small requests. `counts` maps each table to its number of flows."""
+    """Plan a series of small requests that together read all flows in the given tables.
+
+    `counts` holds the number of flows in each table.
+    """
     selected = {table: flows for table, flows in counts.items() if table in tables}
     return [portion for table, flows in sorted(selected.items()) for portion in _split_table(table, flows)]
 

@@ -123,7 +123,7 @@ class TlsSocket:
         """Receive up to `size` bytes, or b'' if the connection is closed. Raises TimeoutError or OSError."""
         try:
             return self._retry(partial(self._sock.recv, size))
-        # os-ken would retry the read after an SSLError, so a different exception is raised.
+        # Convert SSLError to ConnectionAbortedError, because os-ken keeps retrying after an SSLError.
         except ssl.SSLError as error:
             self._identity.note(error)
             raise ConnectionAbortedError(self.failure) from error

@@ -50,9 +50,9 @@ class NamedPorts:
         return all(map(self._openflow.connected, self.bridges))
 
     def read(self) -> ObservedOvs:
-        """Return the bridges and ports that topologies use. Raises Unreachable or ApplyError.
+        """Return the bridges and ports that vswitchctl is using on the switch.
 
-        If nothing has changed, the result is the same object as in the previous call.
+        The result is cached until a bridge or port changes. Raises Unreachable or ApplyError.
         """
         for bridge in self.bridges:
             self._openflow.reach(bridge)
@@ -71,9 +71,9 @@ class NamedPorts:
             self._port_numbers.pop(bridge, None)
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Start or stop using existing bridges and ports of the switch, and return any failures.
+        """Update the record of which bridges and ports vswitchctl uses, and return the failed changes.
 
-        When vswitchctl stops using a bridge, it deletes its own flows and meters there. Raises Unreachable.
+        If a bridge is no longer used, delete vswitchctl's flows and meters from it. Raises Unreachable.
         """
         failures = []
         for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
@@ -96,12 +96,15 @@ class NamedPorts:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Return the OpenFlow port numbers without waiting, because every existing port has a number."""
+        """Return the OpenFlow port numbers of the given ports.
+
+        This driver never creates ports, so it need not wait for numbers to be assigned.
+        """
         ofports = self.read().ofports
         return {key: ofports[key] for key in keys if key in ofports}
 
     def wait_applied(self, timeout: float) -> bool:
-        """Return True immediately, because a switch without OVSDB access has no database changes to apply."""
+        """Return True immediately. This driver does not use OVSDB, so it has no transactions to wait for."""
         return True
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
@@ -117,7 +120,7 @@ class NamedPorts:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
             case Change(kind=Kind.BRIDGE, action=Action.REMOVE, key=str(name)):
-                # Delete vswitchctl's flows, unless the bridge was only renamed in the topology.
+                # Delete vswitchctl's flows from the bridge. Skip this step if the bridge was merely renamed.
                 if name in self.bridges:
                     self._clear(name)
                 self._used.bridges.pop(name, None)

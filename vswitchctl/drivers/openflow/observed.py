@@ -109,9 +109,10 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
 
 
 def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> ObservedFlows:
-    """Parse the flows in multipart replies. Raises MalformedReplyError if a length is invalid.
+    """Parse the flows in OpenFlow multipart replies. Raises MalformedReplyError for an invalid length.
 
-    To save memory, pass the flows that were just installed as `sent`. They are then not stored a second time.
+    `sent` may hold the flows that the caller has just installed. To save memory, the result reuses these
+    objects instead of creating equal copies.
     """
     missing = dict(sent or {})
     owned: FlowTable = {}
@@ -138,7 +139,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        # Drop the dictionary to free its memory, because Python does not shrink it as items are removed.
+        # Replace `missing` with a new dict to free memory. Removing items does not shrink a Python dict.
         absent, missing = list(missing), {}
         owned = sent | owned
         for key in absent:
@@ -147,7 +148,11 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
 
 _OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
-"""The cookie prefix of all vswitchctl flows, and the cookie suffix of flows from a learn action."""
+"""The byte patterns that classify a flow by its cookie.
+
+The prefix identifies the flows of vswitchctl. The suffix identifies flows that an OpenFlow `learn` action
+created.
+"""
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
@@ -170,10 +175,10 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
-    """Find where consecutive flow records of the same size end in a reply, starting at `offset`.
+    """Return the end offset of the series of equally sized flow records that starts at `offset`.
 
-    Records with equal total length and equal match length can be unpacked in one call. Many of them usually
-    follow each other, because the switch groups flows by mask.
+    All records in the series have the same total length and match length, so the caller can unpack them in
+    one call. Long series are common, because the switch groups flows that match on the same fields.
     """
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
@@ -271,4 +276,4 @@ def _flow_offsets(body: bytes) -> Iterator[int]:
 
 
 _LENGTHS = Struct(">H48xH")
-"""This format extracts the record length and the match length from ofp_flow_stats."""
+"""The `struct` format for two fields of ofp_flow_stats: the total length and the match length."""
