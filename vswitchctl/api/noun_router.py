@@ -1,7 +1,7 @@
-"""Create FastAPI routers with the settings that all routes of the API share.
+"""Create the API's FastAPI routers, all with the same settings.
 
-Each router gets these settings directly, and not from a parent router. Nested routers would slow the daemon's
-start, because FastAPI inspects every route handler again at each level.
+The routers are not nested, because nesting slows the daemon's start: FastAPI would inspect every route
+handler once per nesting level.
 """
 
 from __future__ import annotations

@@ -136,10 +136,10 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
 
 
 def _describe_access(document: dict[str, Any], calls: Calls) -> None:
-    """Document bearer authentication and the required role of each API route in OpenAPI.
+    """Add the authentication requirements of each API route to the OpenAPI document.
 
-    OpenAPI 3.1 section 4.8.30 allows a security scheme of type http to list roles instead of scopes. The
-    extension field `x-tenants` states whether a tenant's token may use the route.
+    Each route lists the role that the bearer token must have (OpenAPI 3.1 section 4.8.30). The custom field
+    `x-tenants` says whether tenants may use the route.
     """
     components = document.setdefault("components", {})
     components.setdefault("securitySchemes", {})[SCHEME] = {
@@ -189,9 +189,9 @@ def _error_statuses(path: str, method: str, operation: dict[str, Any]) -> Iterat
 
 
 def _drop_json_from_stream(operation: dict[str, Any]) -> None:
-    """Remove the application/json reply type from an operation that only streams NDJSON.
+    """Remove application/json from the OpenAPI description of a route that only streams NDJSON.
 
-    FastAPI adds that type automatically, with the schema of a single NDJSON line.
+    FastAPI wrongly documents these routes as returning JSON too.
     """
     content = operation["responses"].get("200", {}).get("content", {})
     lines = content.get(NDJSON, {}).get("schema")

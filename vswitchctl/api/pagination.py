@@ -33,7 +33,7 @@ from vswitchctl.model.views.common import OnHost, View
 NDJSON: Final = "application/x-ndjson"
 
 MAX_PAGE_SIZE: Final = 10_000
-"""The maximum number of items on a page. To get more items, stream the list without pagination."""
+"""The maximum page size of a paginated API list. Requests without pagination have no limit."""
 
 NAMING: Final = frozenset(
     {
@@ -52,9 +52,9 @@ NAMING: Final = frozenset(
         "id",
     }
 )
-"""The identifying fields by which API lists are sorted, such as `host` and `name`.
+"""The names of the fields that the API sorts its lists by, such as `host` and `name`.
 
-If an item's class has several of these fields, the field that is declared first is the primary sort key.
+The sort uses these fields in the order in which the item's class declares them.
 """
 
 FILTERS: Final = {
@@ -80,7 +80,7 @@ LINK_HEADER_SCHEMA: Final = {
 
 
 LocalViewReader = Callable[[], Sequence[View]]
-"""A function that returns the local host's results for an API list request, or raises an error."""
+"""The type of a callback that lists objects, such as bridges, on the local host."""
 
 
 class Page(NamedTuple):
@@ -115,9 +115,9 @@ PageDep = Annotated[Page, Depends(_page)]
 
 
 def listed(path: str, endpoint: Callable[..., Any]) -> tuple[Callable[..., Any], dict[str, Any]]:
-    """Add pagination and filters to an API route handler that returns a list.
+    """Add pagination and filtering to an API route handler, if the handler returns a list.
 
-    Return the wrapped handler and its OpenAPI options. A handler that returns no list is not wrapped.
+    Return the handler to register, and extra options for its OpenAPI documentation.
     """
     signature = inspect.signature(endpoint, eval_str=True)
     view = _view_of(signature)
@@ -154,7 +154,7 @@ def _wrap_list_handler(
 ) -> Callable[..., Any]:
     """Wrap a route handler so that it accepts query parameters for pagination and filtering.
 
-    The wrapper is asynchronous only if the handler is, so that FastAPI runs blocking handlers in a thread.
+    A blocking handler gets a synchronous wrapper, so that FastAPI still runs it in a worker thread.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
@@ -188,7 +188,7 @@ def _wrap_list_handler(
         try:
             return tenant.views(endpoint(**arguments))
         except NotFound as error:
-            # Remove the hint from the error message, because it may name objects of other tenants.
+            # Re-raise the error without its suggested fix, which could name another tenant's objects.
             raise NotFound(error.message) from error
 
     @functools.wraps(endpoint)
@@ -228,10 +228,9 @@ async def _capture_result(views: Awaitable[Sequence[View]]) -> LocalViewReader:
 
 
 def _filters(view: type[View]) -> list[str]:
-    """Return the query filters (`topology`, `tenant`) that an API list supports.
+    """Return the names of the query parameters that can filter a list of `view` objects.
 
-    For example, a list supports `?tenant=` if its items have a `tenant` field. A field of a nested object,
-    such as a VM's NIC, counts too.
+    For example, `?tenant=` is available if the objects or their nested objects have a `tenant` field.
     """
     nested_fields = [
         field_name
@@ -314,10 +313,10 @@ def _build_list_reply(
 
 
 def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[list[View], str | None]:
-    """Sort an API list, and return the requested page and a cursor for the next page, if any.
+    """Sort a list, and return one page of it together with the cursor for the next page.
 
-    The cursor holds the sort key of the page's last item. It also holds an offset, because several items can
-    have the same sort key. Raise UserError if the client sent an invalid cursor.
+    The cursor stores the sort key of the last item sent. Sort keys are not unique, so the cursor also counts
+    how many items with that key were sent. An invalid cursor raises UserError.
     """
 
     def key(one: View) -> tuple[Any, ...]:

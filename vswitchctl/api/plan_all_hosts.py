@@ -26,21 +26,22 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
 ) -> PlanView:
-    """Ask each host what a topology update would change there, and merge the replies into one plan.
+    """Ask each host to preview a topology update, and merge the replies into one plan.
 
-    If a host is unreachable, add a warning to the plan. If a host rejects the update, raise its error.
-    `hosts` must include the hosts of both the old and the new topology. The callback `own` computes the local
-    host's plan.
+    An unreachable host causes a warning. A host that rejects the update causes an exception.
+
+    `hosts` must list every host that the topology uses before or after the update. `own` is a function that
+    returns the preview for the local host.
     """
     peers = peers_of(request)
-    # If another host sent this request, omit the long topology diff, because that host computes it too.
+    # Leave the long topology diff out of replies to other daemons, which compute their own diff.
     if caller_of(request).host:
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
     original = question_of(request)
-    # Omit fields with default values, because a host with an older release rejects unknown fields.
-    # Pydantic's `exclude_unset` would not omit default values, because all stored fields count as set.
+    # Do not send default values, because older daemons reject fields that they do not know.
+    # Use `exclude_defaults`, because `exclude_unset` would keep every field of a stored topology.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
     question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})

@@ -170,9 +170,9 @@ def _allowed_methods(request: Request) -> list[str]:
 
 
 def _literal_length(path: str) -> int:
-    """Measure how specific a URL path template is, by counting the characters outside placeholders.
+    """Return the length of a URL path template without its placeholders, such as `{name}`.
 
-    For example, `{name}:rollback` is more specific than `{name}`.
+    If several templates match a URL, this length identifies the most specific template.
     """
     return len(re.sub(r"\{[^}]*\}", "", path))
 

@@ -1,11 +1,11 @@
 """Define which role each API route requires, and whether tenants may use the route.
 
-By default, GET requires the viewer role, other methods require the operator role, and tenants are refused. To
-override the defaults, decorate the route handler, for example with `@access(Role.VIEWER, tenants=True)`.
+By default, GET requires the viewer role, other methods require the operator role, and tenants have no access.
+Use the `@access` decorator to override these defaults.
 
-A tenant must see only its own data. Lists are filtered automatically. A handler that returns no list must
-filter its reply through a `TenantDep` or `InventoryDep` parameter. Without that parameter, tenants are
-refused.
+A tenant must see only its own data. The API automatically filters replies that are lists. Any other route
+must declare a `TenantDep` or `InventoryDep` parameter and use it to filter the reply. Otherwise the API
+denies tenants access to the route.
 """
 
 from __future__ import annotations
@@ -73,8 +73,7 @@ class Calls:
     def __init__(self, routes: Iterable[BaseRoute], open_paths: frozenset[str]) -> None:
         """Record the permissions that each API route requires.
 
-        Every tenant may read the URL paths in `open_paths`, such as `/openapi.json`, because they serve no
-        tenant data.
+        `open_paths` lists URL paths that are safe for every tenant to read, such as `/openapi.json`.
         """
         self._calls = []
         for context in iter_route_contexts(list(routes)):

@@ -1,4 +1,4 @@
-"""Resolve the names in a tenant's request, considering only the objects that the tenant owns."""
+"""Look up objects by name on behalf of a tenant, ignoring the objects of other tenants."""
 
 from __future__ import annotations
 

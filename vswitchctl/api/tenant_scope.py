@@ -50,9 +50,9 @@ The real message could reveal details of the underlay network or of other tenant
 """
 
 SHARED_ENTITY_PREFIXES = ("nodes/", "links/")
-"""The object types that every tenant may see in a packet trace.
+"""The ID prefixes of shared objects that every tenant may see in a packet trace.
 
-Bridges ('nodes/') and their links ('links/') are visible, because they carry the traffic of all tenants.
+The shared objects are the bridges and the links between them, which carry the traffic of all tenants.
 """
 
 
@@ -81,9 +81,10 @@ ENTITY_FILTERS = {
     "port": ("port", ("interfaces", "links", "nodes")),
     "entity": ("entity", ("",)),
 }
-"""The query filters, such as `?network=web`, in which a tenant may name only its own objects.
+"""The query parameters that name an object, such as `?network=web`.
 
-For each filter, the table gives a label for error messages and the object types that the filter accepts.
+The API checks that the requesting tenant owns the named object. Each value is a pair of a label for error
+messages and the object types to search.
 """
 
 V = TypeVar("V", bound=View)
@@ -103,7 +104,7 @@ class Scopes:
 
 
 class TenantScope:
-    """Provides the data of this host, filtered to the objects that one tenant may see."""
+    """Gives one tenant access to this host's data, while hiding the objects of other tenants."""
 
     def __init__(self, host: Host, tenant: TenantName, scopes: Scopes) -> None:
         self._host = host
@@ -140,7 +141,7 @@ class TenantScope:
         return owned
 
     def views(self, views: Iterable[V]) -> tuple[V, ...]:
-        """Return the list items that the tenant owns, without references to other tenants' objects."""
+        """Filter a list down to the tenant's objects, and remove any mention of other tenants' objects."""
         return self._views(views, self._owned_by_topology())
 
     def _views(self, views: Iterable[V], known: Mapping[str, TenantPart]) -> tuple[V, ...]:
@@ -152,19 +153,19 @@ class TenantScope:
         )
 
     def reduced(self, views: Iterable[V], reduce: Callable[[V, TenantPart], V | None]) -> tuple[V, ...]:
-        """Return only the tenant's items of an API list, with details about other tenants removed.
+        """Filter a list down to the tenant's objects, and pass each object through `reduce`.
 
-        The callback `reduce` removes those details from one item, or returns None to hide the whole item.
+        `reduce` must return the object without data about other tenants, or None to omit the object.
         """
         ownership = self._owned_by_topology()
         results = (reduce(view, ownership[vars(view)["topology"]]) for view in self._views(views, ownership))
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
-        """Check a tenant's request for an API list, and return the arguments for the route handler.
+        """Check the arguments of a tenant's list request, and return them for the route handler.
 
-        Raise NotFound if the request names an object that the tenant does not own. Add a tenant filter to
-        queries for MAC addresses or conntrack entries.
+        Raise NotFound if an argument names an object that the tenant does not own. Queries for MAC addresses
+        and conntrack entries are narrowed to the tenant's own entries.
         """
         arguments, filters = dict(given), {"topology": topology, **given}
         for name, value in given.items():
@@ -314,7 +315,7 @@ class TenantScope:
         return self._without_foreign_fault(view)
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
-        """Hide from a tenant why a traced packet is lost, if a faulty component is not the tenant's."""
+        """Redact a packet trace if the packet was lost at a component that the tenant does not own."""
         for direction, path in (("forth", view.forth), ("back", view.back)):
             if path is not None and path.fault is not None and not self.views([path.fault]):
                 sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
@@ -324,10 +325,10 @@ class TenantScope:
         return view
 
     def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
-        """Return the error for a packet trace that would reveal objects that the tenant does not own.
+        """Return the Forbidden error for a tenant whose packet trace crosses objects of other owners.
 
-        The message normally names no object. The exception is a shared ACL on the tenant's own interface,
-        because the tenant already knows that ACL's name.
+        The error message keeps the names of those objects secret. It may name an ACL that is attached to the
+        tenant's own interface, because the tenant already knows that name.
         """
         shared_acls = {
             f"{name}/acls/{acl}": acl
@@ -384,10 +385,7 @@ def _conditions(query: FlowQuery | MacQuery | ConnectionQuery) -> dict[str, Any]
 
 
 def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
-    """Return whether an item of an API list belongs to the tenant.
-
-    Use the item's `tenant` field if it is set. Otherwise look the item up among the tenant's objects.
-    """
+    """Return whether the tenant owns the object that `view` describes."""
     view_tenant = getattr(view, "tenant", "")
     return bool(view.owner) and (
         view_tenant == tenant if view_tenant else view.owner.format_map(vars(view)) in mine.entities
@@ -395,7 +393,7 @@ def _is_own(view: View, mine: TenantPart, tenant: str) -> bool:
 
 
 def _without_foreign_names(view: V, mine: TenantPart) -> V:
-    """Return an item of an API list without its references to objects that the tenant does not own."""
+    """Return `view` with the names of other tenants' objects removed."""
     visible = {section: mine.of(section, getattr(view, section)) for section in view.own_names}
     return view.model_copy(update=visible) if visible else view
 

@@ -41,7 +41,7 @@ TOPOLOGY_REQUEST_BODY: Final[dict[str, Any]] = {
 }
 """The OpenAPI description of a request body that contains a topology.
 
-Only JSON is listed as a media type, because client generators warn about a second type.
+The API also accepts YAML, but listing two media types would cause warnings in OpenAPI client generators.
 """
 
 TopologyLookup = Callable[[str], Topology | None]
@@ -121,8 +121,8 @@ class FileParser:
 def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
     """Parse the JSON topology in a request. Raise ValidationError if it does not match the schema.
 
-    `last` caches the topology of the previous request. If the client has edited only ACLs and groups, all
-    other sections are copied from this cache to save time.
+    `last` is the result for the previous request. If only ACLs and groups have changed since then, the rest
+    of that result is reused to save time.
     """
     try:
         data = from_json(body)
@@ -161,7 +161,7 @@ FileName = Annotated[
 ]
 """The query parameter that gives the name of the uploaded topology file.
 
-The daemon stores the file name with every object of the topology, so its length is limited to save memory.
+The length is limited to save memory, because the daemon stores the file name once per topology object.
 """
 
 

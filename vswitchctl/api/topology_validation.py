@@ -57,10 +57,10 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
-    """Add the hint `vswitchctl node remove` to an error that editing the topology file cannot fix.
+    """Extend a validation error with the advice to run `vswitchctl node remove`, if that would help.
 
-    Nodes that were added with the CLI or the API are not in the file. `kept` lists these nodes. Only errors
-    about them or their links get the hint.
+    `kept` lists the nodes that were added through the CLI or API instead of the topology file. The user
+    cannot edit these nodes in the file, so errors about them or their links need this advice.
     """
     link = re.match(r"links\[(\d+)\]", error.path)
     is_about_node = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
@@ -77,13 +77,10 @@ def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str
 
 
 def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
-    """Validate a topology that a client sent. Return the stored version that it would replace.
-
-    Return None if the topology is new.
-    """
+    """Validate an uploaded topology, and return the stored topology of the same name, if any."""
     name = document.topology.name
     stored = known(host, name)
-    # A rollback may restore old settings of the topology, even if this release would reject them as new.
+    # For a rollback, accept values from the topology's history even if they break newer rules.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
@@ -106,8 +103,9 @@ def check(
 
     `known` is the currently stored version of the topology. Unchanged objects are not validated again.
 
-    Older releases accepted some values and sizes that are now rejected. These are tolerated if an earlier
-    version of the topology already had them. The callback `past` loads the earlier versions.
+    Some validation rules were added in later releases of vswitchctl. A value may break such a rule if an
+    earlier version of the topology had the same value. `past` is a function that returns the earlier
+    versions.
     """
     topology, sources = document.topology, document.sources
 
@@ -142,7 +140,7 @@ def _find_errors(document: TopologyDocument, known: Stored | None) -> tuple[Find
 
     errors = validate_edit(topology, former, place)
     errors = tuple(_add_removal_remedy(error, document.topology, kept) for error in errors)
-    # Count the OpenFlow flows of the ACLs last, because counting requires a valid topology.
+    # Check the ACLs' flow limits last, because flows can be counted only in a valid topology.
     return errors or tuple(check_acl_costs(acl_costs(document.topology), place))
 
 

@@ -21,10 +21,10 @@ from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
 OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
-"""The key of a callback in the request's ASGI scope.
+"""The key under which the idempotency middleware stores a callback in the ASGI scope.
 
-The API calls the callback when a topology change starts. The idempotency middleware uses it to record the
-change, so that a retried request does not start the change twice.
+The callback tells the middleware that the request has started an operation. If the client retries the
+request, the middleware can then avoid starting the operation twice.
 """
 
 Wait = Annotated[
@@ -62,9 +62,9 @@ class Write:
         self._wait = wait
 
     def expected(self, topology: str) -> int | None:
-        """Return the version number that the topology must have for this write request to succeed.
+        """Return the topology version that the client expects, based on headers such as If-Match.
 
-        Return 0 if the topology must not exist, and None if the request has no HTTP precondition.
+        The value 0 means that the topology must not exist yet. None means that any version is acceptable.
         """
         return self.condition.expected(self.host, topology)
 

@@ -78,9 +78,9 @@ def acls(
 
 
 def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
-    """Return the ACL rules that the user selected by ACL name, topology name or topology file.
+    """Return the ACL rules that belong to `name`, which is an ACL, a topology or a topology file.
 
-    If `name` is ambiguous, it is treated as the name of an ACL.
+    If an ACL and a topology have the same name, the ACL takes precedence.
     """
     rules = client.acls()
     if name is None:

@@ -131,7 +131,7 @@ def remove(
     change = PolicyChange(_selected_section(ctx), name, None)
     with context.client(ctx) as client:
         if dry_run:
-            # Fetch the ACL or group only to raise an error if it does not exist.
+            # Check that the ACL or group exists before previewing its removal.
             client.policy(topology, change.section, name)
             exit_with_plan(_plan_policy_change(client, topology, change), json, verbose)
         finish(client, client.change_policy(topology, change), timeout if wait else None, json)

@@ -114,8 +114,8 @@ def confirm(
 ) -> None:
     """Show the planned changes, and ask the user for confirmation unless --yes is given.
 
-    Another user may edit the topology while the prompt is open. To avoid overwriting that edit, the caller
-    must apply the changes only if the topology's version is unchanged.
+    Another user may edit the topology while the prompt is open. The caller must therefore check the
+    topology's version when it applies the changes.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
@@ -123,7 +123,7 @@ def confirm(
     if yes or not (changes_hosts or (declared is not None and declared.changes)):
         return
     if sys.stdin is None or not sys.stdin.isatty():
-        if not changes_hosts:  # Scripts need --yes only if the plan changes devices or flows.
+        if not changes_hosts:  # Skip the confirmation if no device or OpenFlow flow changes.
             return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
@@ -165,8 +165,8 @@ def finish(
 def _format_success(last: OperationView, plan: PlanView | None) -> str:
     """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
 
-    The daemon counts only the changes on its own host. For several hosts, the message therefore shows the
-    number of planned changes.
+    If several hosts are involved, the number of changes comes from `plan`, because the daemon counts only its
+    local changes.
     """
     changes = counted(last.total, "change")
     if last.hosts and plan is not None:

@@ -115,7 +115,7 @@ def commands_of(file: str) -> dict[str, Any]:
     """Import one CLI module, and return its commands by name, in the order that `--help` lists them."""
     app, module = typer.Typer(rich_markup_mode=None), import_module(f"vswitchctl.cli.{file}")
     names = [name for name, command_file in FILES.items() if command_file == file]
-    # A module with subcommands or custom command names adds its commands in its own `register` function.
+    # If the module defines a `register` function, let that function add the module's commands.
     if hasattr(module, "register"):
         module.register(app)
     else:

@@ -58,10 +58,9 @@ def completion(
 
 
 def prepare() -> None:
-    """Enable the Typer library's support for shell completion.
+    """Initialize the Typer library's support for shell completion.
 
-    Typer does this automatically only for programs that use its built-in completion options. vswitchctl has
-    its own `completion` command instead.
+    Typer skips this initialization because vswitchctl passes `add_completion=False`.
     """
     from typer.completion import get_completion_inspect_parameters
 

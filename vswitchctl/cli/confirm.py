@@ -50,7 +50,7 @@ def confirm(
 
 
 def _confirm_change(client: Client, name: str) -> GenerationView:
-    """Cancel the automatic rollback of a topology change, and return the change's history entry."""
+    """Confirm the latest change to a topology, so that the daemon does not roll it back."""
     from vswitchctl.model.views.entities import GenerationView
 
     return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView)
@@ -90,7 +90,7 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
         print_text(f"{name}: generation {_confirm_change(client, name).generation} is confirmed")
         return
     view = _fetch_topology_if_current(client, operation)
-    if view is not None and view.confirm_by is None:  # The change was confirmed from another terminal.
+    if view is not None and view.confirm_by is None:  # Another client confirmed the change.
         print_text(f"{name}: generation {number} is confirmed")
         return
     terminal.print(

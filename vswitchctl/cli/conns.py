@@ -88,7 +88,7 @@ def conns(
         "protocol": protocol, "address": address, "port": port, "state": state,
     }  # fmt: skip
     if flush and host is None:
-        context.invocation(ctx).host = "."  # By default, --flush deletes only this host's connections.
+        context.invocation(ctx).host = "."  # Without --host, flush only the local host's entries.
     with context.client(ctx) as client:
         views = client.list("/connections", ConnectionView, **query)
         if not flush:

@@ -44,11 +44,11 @@ def run(
     """Run the daemon in the foreground. The systemd unit uses this command."""
     _require_root("run")
     settings = context.settings(ctx, host=host, intent_remote=database)
-    gc.disable()  # Pause the garbage collector, because imports create many objects and almost no garbage.
+    gc.disable()  # Pause garbage collection to speed up the imports, which create almost no garbage.
     from vswitchctl.daemon.switch import open_switch
 
     with open_switch(settings) as switch:
-        from vswitchctl.daemon import main  # Load the daemon's code while the switch is dumping its flows.
+        from vswitchctl.daemon import main  # Import while Open vSwitch sends its flows, to save time.
 
         gc.freeze()
         gc.enable()

@@ -217,10 +217,7 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def _report_other_hosts(ctx: typer.Context) -> None:
-    """Report faulty database servers on remote hosts, and hosts in separate clusters (split brain).
-
-    This information is available only through the API of the vswitchctl daemon.
-    """
+    """Ask the daemon about the other hosts' databases, and print any faults, such as a split brain."""
     from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain, problem_texts
 
     try:

@@ -23,9 +23,9 @@ from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.settings import Settings
 
 EXIT_REFUSED: Final = 3
-"""The exit code that makes the package's `prerm` script refuse a downgrade.
+"""The exit code that tells the Debian package's `prerm` script to block a downgrade.
 
-The script ignores other exit codes, so that a broken installation can still be downgraded.
+Any other exit code allows the downgrade, so a crash of this check cannot block it.
 """
 
 

@@ -30,9 +30,10 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
-"""The maximum number of omitted flows to count when `--limit` shortens the output.
+"""The maximum number of flows to count beyond `--limit`.
 
-The command reports how many flows it omitted, but counting them all would be slow on a large switch.
+The `flows` command tells the user how many more flows exist. It stops counting here, because a full count is
+slow on a large switch.
 """
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from vswitchctl.model.topology import Topology
 
 DRAWING_WIDTH = 120
-"""The width of a text drawing in characters, if the output is not a terminal."""
+"""The width in characters of the topology diagram when it is written to a pipe or a file."""
 
 
 class Picture(StrEnum):

@@ -22,9 +22,9 @@ COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 
 MAX_LISTED = 50
 MAX_COUNTED = 1000
-"""The number of history entries to request, which is the maximum that the API allows.
+"""The number of history entries to fetch, which is the API's maximum.
 
-The command prints only the newest entries, and reports how many older entries it has omitted.
+The `history` command fetches more entries than it prints, so that it can say how many older entries exist.
 """
 
 NameArgument = Annotated[
@@ -145,7 +145,7 @@ def rollback(
         operation = client.rollback(name, number, expected_generation=plan.generation)
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
-            sys.stdout.flush()  # Keep the warnings last if stdout and stderr go to the same file.
+            sys.stdout.flush()  # Flush, so that the result appears before the warnings on stderr.
             print_faults(client, name)
 
 

@@ -174,9 +174,9 @@ def _default_name(file: Path, template: Template) -> str:
 
 
 def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
-    """Request the names and IP addresses of the cluster's hosts from the daemon.
+    """Ask the daemon for the names and IP addresses of the cluster's hosts.
 
-    The result is empty if the daemon is unreachable, or if `init` does not need this information.
+    Return an empty dictionary if the request fails, or if the chosen template needs no further host data.
     """
     from vswitchctl.cli.common.client import Client
 
@@ -188,16 +188,16 @@ def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
         with Client(daemon) as client:
             return {host.name: _parse_host_ip(host.address) for host in client.hosts()}
     except VswitchctlError as error:
-        # A stopped local daemon is normal during the first setup, so it needs no warning.
+        # Do not warn if the local daemon is not running, which is normal on a new installation.
         if not (isinstance(error, Unreachable) and isinstance(daemon, Path)):
             warning_line(f"cannot list the hosts of the cluster: {error.message}")
         return {}
 
 
 def _parse_host_ip(endpoint: str) -> str:
-    """Extract the IP address from ADDRESS:PORT, so that `init` can propose it as a tunnel address.
+    """Return the IP address in 'ADDRESS:PORT', or '' if it is unsuitable as a tunnel endpoint.
 
-    Return an empty string if ADDRESS is a DNS name, a loopback address, 0.0.0.0 or `::`.
+    DNS names, loopback addresses and wildcard addresses are unsuitable.
     """
     with suppress(ValueError):
         address = ip_address(urlsplit(f"//{endpoint}").hostname or "")

@@ -106,7 +106,7 @@ def _require_root() -> None:
 
 
 def _apply(lab: Lab, document: TopologyDocument, timeout: float, report: Report) -> None:
-    """Apply a topology to the lab, and wait until all emulated hosts are in sync.
+    """Apply a topology in a lab of emulated hosts, and wait until every host has applied it.
 
     Raise ApplyError if the operation fails or times out.
     """
@@ -153,7 +153,7 @@ def execute(
     ],
 ) -> None:
     """Run a command on a host of the lab, and exit with the command's exit code."""
-    # The user may type `--` before the command. Click passes `--` on as the first word, so remove that word.
+    # Strip a leading `--` separator from the command, because the Click parser leaves it in place.
     raise typer.Exit(_run_on_host(lab, host, command[1:] if command[0] == "--" else command, {}))
 
 

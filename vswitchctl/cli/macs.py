@@ -1,4 +1,4 @@
-"""The `macs` command, which lists the declared, learned and refused addresses in the MAC table (FDB)."""
+"""The `macs` command, which lists the configured, learned and blocked MAC addresses."""
 
 from __future__ import annotations
 

@@ -21,16 +21,16 @@ EXIT_INTERRUPTED = 130
 """The exit code after Ctrl-C. The value is 128 + SIGINT, which is the convention of sh(1)."""
 
 GC_THRESHOLD = 200_000
-"""The number of allocations between garbage collections.
+"""The number of object allocations between two runs of Python's garbage collector.
 
-Most objects come from imports and never become garbage, so frequent collections would waste time.
+The value is high to save time, because a CLI command produces little garbage.
 """
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
-"""Click's exception class for command-line errors (ClickException).
+"""The ClickException class, which is the base class of all command-line parsing errors.
 
-Newer Typer versions bundle Click but do not export ClickException. The code therefore finds it among the base
-classes of `typer.BadParameter`.
+Newer versions of Typer do not export this class, so it is taken from the base classes of
+`typer.BadParameter`.
 """
 
 app = typer.Typer(
@@ -118,7 +118,7 @@ def main() -> None:
             # Always write UTF-8, because an ASCII locale cannot encode all texts of a topology file.
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
     code = run(sys.argv[1:])
-    # gc.freeze() speeds up the exit, because Python would otherwise scan all objects for garbage twice.
+    # Call gc.freeze() so that Python does not waste time on garbage collection at exit.
     gc.freeze()
     sys.exit(code)
 

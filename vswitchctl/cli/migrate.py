@@ -22,9 +22,10 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """The choices of `--leave`: VM resources that may stay on the source host after a migration.
+    """The values of `--leave`, which lets a VM migrate without a resource such as its TPM state.
 
-    This enum duplicates `model.views.vms.Belonging`, because importing that module would slow down `--help`.
+    This enum is a copy of `model.views.vms.Belonging`, because importing the original would slow down
+    `--help`.
     """
 
     TPM = "tpm"

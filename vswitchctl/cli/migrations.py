@@ -1,4 +1,4 @@
-"""The `migrations` command, which shows past migrations: steps, downtime and transferred connections."""
+"""The `migrations` command, which reports on past VM migrations, including their downtime."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ STEP_LABELS = {
     "source-cleared": "source host cleaned up",
     "connections-renewed": "connections refreshed",
 }
-"""The readable label of each migration step, for the text output. The JSON output does not use the labels."""
+"""Maps each step of a VM migration to the label that the CLI prints in its text output."""
 
 TIMELINE_WIDTH = 28
 """The width of a migration's timeline chart in characters, chosen to fit an 80-column terminal.

@@ -37,7 +37,8 @@ EXIT_CHANGES = 2
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
 """The kinds of objects that connect a topology to external networks.
 
-`plan` does not list the effects on external traffic, so it prints a warning if one of these objects changes.
+The `plan` command warns when one of these objects changes, because its traffic analysis does not cover
+external traffic.
 """
 
 VerboseOption = Annotated[
@@ -86,7 +87,8 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
     """Print the planned changes on standard output, or on standard error if `err` is true.
 
-    Pass the parsed topology file as `document`, so that the file's warnings are not printed twice.
+    `document` is the parsed topology file. It is used to skip warnings that were already printed when the
+    file was loaded.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):
@@ -169,7 +171,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details
-    # The field `unmatched_vms` is missing from the replies of older daemons.
+    # Use getattr(), because older daemons do not send the field `unmatched_vms`.
     yield from unmatched_lines(getattr(declared, "unmatched_vms", ()), verbose=verbose)
     yield from _warning_lines(view, document)
     yield [(f"Plan: {action_counts(change.action for change in declared.changes)}", "")]
@@ -195,7 +197,7 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hints = [] if verbose else ["Add --verbose for details."]
-    # Flows also change if the user only reorders routes or NAT entries, because cookies encode the order.
+    # Changed flows do not prove drift: reordering routes or NAT entries also changes flow cookies.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
     else:

@@ -1,7 +1,7 @@
-"""Format the output of `plan`: the networks, nodes and other objects to add, change or remove.
+"""Format the list of changes that the `plan` and `apply` commands print.
 
-Do not call methods of pydantic models in this module. The `apply` command avoids importing pydantic, so it
-passes in plain JSON data.
+This module must not call pydantic methods, because `apply` passes it plain JSON objects instead of pydantic
+models.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ NOT_SET: Final = "(not set)"
 def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
     """Yield one line of output for each planned change.
 
-    Unless `verbose` is true, each category of change is limited to MAX_LINES lines. The limits are separate
-    so that, for example, many added namespaces cannot hide a removed network.
+    Unless `verbose` is true, each category, such as "added namespaces", gets at most MAX_LINES lines. A long
+    category therefore cannot crowd out the others.
     """
     totals = Counter((change.kind, change.action) for change in changes)
     seen = Counter[tuple[str, str]]()
@@ -117,7 +117,7 @@ def traffic_lines(changes: Sequence[TrafficChange] | None, *, verbose: bool) -> 
 
 
 def unmatched_lines(names: Sequence[UnmatchedName], *, verbose: bool) -> Iterator[Line]:
-    """Yield a note for each VM that the topology mentions but that does not exist yet.
+    """Yield a note for each VM name in the topology that matches no existing VM.
 
     Names that look like typos come first.
     """

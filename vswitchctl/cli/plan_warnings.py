@@ -10,16 +10,16 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 _VALIDATION_WARNING: Final = re.compile(r"(?:[^: ]+: )?topology: warning: (?P<text>.*)", re.DOTALL)
-"""Matches a host's warning about a topology, such as 'hv1: topology: warning: TEXT'.
+"""A regular expression for a validation warning from a host: 'hv1: topology: warning: TEXT'.
 
-The warning has no file name or line number, because the host does not have the topology file.
+Hosts do not have the topology file, so they write "topology" in place of a file name and line number.
 """
 
 
 def new_warnings(view: PlanView, document: object = None) -> list[str]:
-    """Return a plan's warnings, except duplicates and warnings that the user has already seen.
+    """Return a plan's warnings, without duplicates.
 
-    The warnings about the topology file (`document`) were already printed when the file was validated.
+    Warnings that were already printed while loading the topology file (`document`) are left out too.
     """
     matches = [_VALIDATION_WARNING.fullmatch(warning) for warning in view.warnings]
     printed = _printed_warnings(view, document) if any(matches) else ()
@@ -33,7 +33,7 @@ def new_warnings(view: PlanView, document: object = None) -> list[str]:
 
 def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
     topology = getattr(document, "topology", None)
-    # If the CLI did not parse a topology file itself, use the validation warnings from the daemon.
+    # If the daemon parsed the topology file, return the warnings that the daemon reported.
     if topology is None:
         return view.findings
     from vswitchctl.topology.validate import validate_submitted
@@ -44,8 +44,8 @@ def _printed_warnings(view: PlanView, document: object) -> Sequence[str]:
 def _was_printed(text: str, printed: Sequence[str]) -> bool:
     """Return whether a warning has already been printed.
 
-    A warning has the form 'YAML_PATH: MESSAGE'. Only the messages are compared, because expanding the file's
-    shorthand syntax can change the path.
+    A warning has the form 'LOCATION: MESSAGE'. The comparison ignores the location, which can change when the
+    shorthand syntax in a topology file is expanded.
     """
     message = text.partition(": ")[2] or text
     return any(warning.endswith(message) for warning in printed)

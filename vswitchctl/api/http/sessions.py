@@ -15,8 +15,7 @@ from vswitchctl.pki.tokens import TokenService
 class Sessions:
     """Tracks the running requests of each API token.
 
-    Use this class only from the thread of the event loop. The exception is `_changed`, which any thread may
-    call.
+    Only the method `_changed` is thread-safe. Call all other methods from the asyncio event loop.
     """
 
     def __init__(self, tokens: TokenService) -> None:

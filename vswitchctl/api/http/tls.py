@@ -120,7 +120,7 @@ class Telling:
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, **named: Any) -> ssl.SSLObject:
         """Create an SSL object that sends a TLS alert to the client if the handshake fails.
 
-        `wrap_bio` is the only method of `ssl.SSLContext` that asyncio calls.
+        This class implements no other `ssl.SSLContext` methods, because asyncio calls only this one.
         """
         ssl_object = self._context.wrap_bio(incoming, outgoing, **named)
         handshake = ssl_object.do_handshake
@@ -199,16 +199,16 @@ def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.Addres
 
 
 def peer_address(text: str) -> str:
-    """Return the setting `peer_listen` as 'ADDRESS:PORT', adding the default port if necessary.
+    """Return the 'ADDRESS:PORT' at which other hosts can connect to this daemon.
 
-    Other hosts connect to this address. Raise UserError if the value is invalid, is a wildcard address or has
-    port 0.
+    `text` is the value of the `peer_listen` setting. If it has no port, the default port is added. An invalid
+    address, a wildcard address or port 0 raises UserError.
     """
     try:
         ip = ip_address(text.removeprefix("[").removesuffix("]"))
         text = f"[{ip}]:{PEER_PORT}" if ip.version == 6 else f"{ip}:{PEER_PORT}"
     except ValueError:
-        pass  # The text is not a bare IP address, so it must already include a port.
+        pass  # The text is not a plain IP address, so parse it as ADDRESS:PORT below.
     _, address, port = parse_address(text, "peer_listen")
     if ip_address(address).is_unspecified or port == 0:
         raise UserError(

@@ -46,10 +46,10 @@ def bind_socket(path: Path) -> socket.socket:
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Lock the directory of the API socket exclusively.
+    """Take an exclusive lock on the directory that contains the API socket.
 
-    A daemon holds the lock from the check for an existing socket until listen(). If two daemons start at the
-    same time, the second daemon therefore detects the first.
+    The lock prevents two daemons from creating the socket at the same time. Take the lock before checking for
+    an existing socket, and release it after listen().
     """
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -80,7 +80,7 @@ def _remove_stale(path: Path) -> None:
 def _listen(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        # On Linux, bind() creates the socket file with the mode of the descriptor.
+        # Restrict the permissions before bind(), which on Linux copies them to the new socket file.
         # Use fchmod() instead of umask(2), because the umask affects all threads.
         os.fchmod(listener.fileno(), 0o600)
         listener.bind(str(path))

@@ -28,7 +28,7 @@ def _compare_hosts(request: Request, host: HostDep) -> tuple[FindingView, ...]:
         stored_hosts = peers.known()
         replies = peers.ask_all(PeerRequest(f"{PREFIX}/hosts"), stored_hosts.keys() - {peers.host})
     except VswitchctlError:
-        # Skip comparing the hosts if the database is unreadable. A separate check reports database errors.
+        # Skip this check if the database is unreadable, because another check reports that problem.
         return ()
     views = (*own_views(host, stored_hosts), *read_others(stored_hosts, replies))
     return tuple(hosts.findings(views, requested_at, time.time()))

@@ -157,7 +157,7 @@ async def events(
     host: HostDep,
     chosen: Annotated[EventFilter, Depends(_filter)],
     start: Annotated[int, Depends(_resume_position)],
-    format: Annotated[  # This name shadows a Python builtin, but it must match `?format=` in the URL.
+    format: Annotated[  # `format` shadows a Python builtin, but must match the URL parameter.
         Format,
         Query(
             description=(
@@ -201,7 +201,8 @@ def _read_stored_batches(journal: Journal, chosen: EventFilter, start: int) -> I
 class _EventNotifier:
     """Notifies the open HTTP event streams when the daemon logs a new event.
 
-    The streams wait in one asyncio loop, so they block no thread. A burst of events causes only one wake-up.
+    The streams wait with asyncio, so they need no threads. Events that arrive close together cause a single
+    notification.
     """
 
     def __init__(self, journal: Journal) -> None:
@@ -212,10 +213,9 @@ class _EventNotifier:
 
     @property
     def next(self) -> asyncio.Event:
-        """Return an `asyncio.Event` for waiting until the daemon's event log gets a new entry.
+        """Return an `asyncio.Event` that will be set when the daemon logs its next event.
 
-        Get the `asyncio.Event` first and read the log afterwards. Otherwise an entry that arrives between the
-        two steps would not end the wait.
+        To avoid missing an event, first get this property, then read the event log, and then wait.
         """
         return self._next
 

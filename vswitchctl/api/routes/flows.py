@@ -27,7 +27,7 @@ router = noun_router("flows", "/flows")
 MAX_RATE_WINDOW = 60.0
 
 MAX_FLOW_LIMIT = 2**31
-"""The largest number of flows that a client may request with `?limit=`. No real switch reaches it."""
+"""The upper bound of the `?limit=` parameter, which is far more flows than a real switch holds."""
 
 Format = Literal["json", "ndjson", "ofctl"]
 
@@ -203,7 +203,7 @@ async def flows(
             )
         ),
     ] = None,
-    format: Annotated[  # This name shadows a Python builtin, but it must match `?format=` in the URL.
+    format: Annotated[  # `format` shadows a Python builtin, but must match the URL parameter.
         Format | None,
         Query(
             description=(
@@ -235,9 +235,10 @@ async def flows(
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
-    """Return a plain HTTP response if the body has one chunk, and a streaming response otherwise.
+    """Build an HTTP response, and use streaming only if the body has several chunks.
 
-    Streaming is more expensive: it needs a thread for each chunk, and 260 kB of memory for compression.
+    Short bodies are not streamed, because streaming needs a worker thread and 260 kB of memory for
+    compression.
     """
     first = list(islice(parts, 2))
     if len(first) < 2:

@@ -69,7 +69,7 @@ f"{config_file.FILE}, then run: vswitchctl restart"
 
 
 def _last_known_state(host: StoredHost, error: VswitchctlError) -> Iterator[HostView]:
-    """Yield the last known state of a host that does not reply."""
+    """Yield the last known state of an unreachable host."""
     yield HostView(
         name=host.name, status=Status.STALE, reason=str(error), reachable=False, address=host.address,
         version=host.version, applied=dict(host.applied), topologies=len(host.applied),
@@ -88,9 +88,9 @@ def own_views(host: Host, known: StoredHosts) -> list[HostView]:
 
 
 def _mark_split_brain(views: tuple[HostView, ...]) -> Iterator[HostView]:
-    """Report hosts as failed if they use different database clusters (split brain).
+    """Set the status of hosts to FAILED if they use different databases (split brain).
 
-    This applies even to a host that considers itself healthy.
+    This status overrides the status that each host reported for itself.
     """
     hosts_by_database = group_hosts_by_cluster({view.name: (view.database, view.address) for view in views})
     for view in views:

@@ -1,7 +1,6 @@
-"""API routes that read, add, change or remove one namespace or VM of a running topology.
+"""API routes that read, add, change or remove one node (a namespace or VM) of a topology.
 
-A change includes the links of the node. The daemon validates and stores only that node, and updates only the
-flows and devices of that node.
+The daemon processes only that node and its links, instead of applying the whole topology again.
 """
 
 from __future__ import annotations

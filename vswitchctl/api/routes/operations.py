@@ -108,14 +108,15 @@ async def wait_for_end(
 async def _wait_for_local_end(
     operations: ClusterOperations, operation_id: str, seconds: float
 ) -> OperationView:
-    """Wait asynchronously until a topology change that affects only this host has finished.
+    """Wait for an operation on the local host, such as applying a topology, to finish.
 
-    Waiting in a thread would slow the change down, because every progress update would wake the thread.
+    This function wakes up only at the end, because waking a thread for every progress update would slow the
+    operation down.
     """
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
     def wake() -> None:
-        with suppress(RuntimeError):  # If the asyncio loop is closed, no request is left to wake.
+        with suppress(RuntimeError):  # Ignore the error if the asyncio loop has already closed.
             loop.call_soon_threadsafe(ended.set)
 
     with operations.at_end(operation_id, wake), suppress(TimeoutError):
@@ -125,9 +126,10 @@ async def _wait_for_local_end(
 
 
 def _block_until_end(host: Host, seen: OperationView, timeout: float) -> OperationView:
-    """Block until a topology change finishes or the timeout expires, and return the change's state.
+    """Block until an operation finishes or the timeout expires, and return the operation's state.
 
-    This function runs in a worker thread, so that progress updates do not wake the asyncio loop.
+    Call this function in a worker thread, so that the asyncio loop does not have to handle each progress
+    update.
     """
     deadline = time.monotonic() + timeout
     while seen.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:

@@ -21,9 +21,9 @@ from vswitchctl.model.views.operations import OperationView
 router = noun_router("acls", "/topologies/{topology}")
 
 MAX_LINES_LENGTH = 16 * 1024
-"""The maximum length of the query parameter that lists the line number of each ACL rule.
+"""The maximum length of the `lines` query parameter, a list of line numbers such as '31,32,35'.
 
-The limit is generous: 1,000 rules in a file of a million lines need only about 8 kB.
+The list has one number per ACL rule. Even 1,000 rules need only about 8 kB.
 """
 
 LinesText = Annotated[
@@ -80,10 +80,10 @@ async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
 
 
 def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
-    """Parse the line numbers of an ACL's rules in the topology file, such as '31,32,35'.
+    """Parse a list such as '31,32,35', which gives the line number of each ACL rule in a file.
 
-    Line numbers are optional. If they are given, each rule needs one, and `source` must name the file. Raise
-    UserError if either condition is not met.
+    An empty list is allowed. Otherwise, raise UserError if the list has the wrong length or if `source`
+    contains no file name.
     """
     lines = tuple(map(int, text.split(","))) if text else ()
     if lines and len(lines) != rules:

@@ -19,7 +19,7 @@ from vswitchctl.topology.notes import policy_notes
 router = noun_router("topologies", "/topologies")
 
 TEXT_MEDIA_TYPE = "text/plain"
-"""YAML is sent as text/plain, because generated API clients cannot read the YAML media type."""
+"""The media type of YAML replies. Generated API clients can read text/plain but not application/yaml."""
 
 
 @router.post(":read", operation_id="read_topology_text")

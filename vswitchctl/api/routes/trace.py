@@ -150,9 +150,10 @@ async def live(
 
 
 def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
-    """Start watching for dropped packets on all hosts that the user's query concerns.
+    """Start monitoring dropped packets on the hosts that match the query.
 
-    Return one merged stream of dropped packets, and an error message for each host that cannot be watched.
+    Return a single stream with the drops from all these hosts, and an error message for each host on which
+    monitoring could not start.
     """
     peers = peers_of(request)
     watched_peers: list[str] = []

@@ -64,8 +64,8 @@ class Client(Transport):
     ) -> None:
         """Create an API client for a local or remote daemon.
 
-        Set `validate` to false to avoid the slow import of pydantic. The methods that `vswitchctl apply` uses
-        then return plain JSON objects instead of pydantic models.
+        With `validate=False`, plans and progress reports are returned as plain JSON objects. This lets
+        `vswitchctl apply` skip the slow import of pydantic.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -119,10 +119,10 @@ class Client(Transport):
     def _write(
         self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
     ) -> OperationView:
-        """Send a request that changes a topology, and wait for the result.
+        """Send a request that changes a topology, and wait up to `wait` seconds for the result.
 
-        `wait` is the timeout in seconds. If it exceeds the API's limit for one request, a second request
-        follows the progress for the remaining time. Raise ApplyError if the change fails.
+        The API limits how long one request may wait, so a long wait continues in a second request. Raise
+        ApplyError if the change fails.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
@@ -298,9 +298,9 @@ class Client(Transport):
         return self.list("/health", HealthView, faults="true")
 
     def health_if_known(self) -> tuple[HealthView, ...]:
-        """Return the health of all network components, or nothing if the daemon is too old to report it.
+        """Return the health of all network components, or () if the daemon lacks the health API.
 
-        Unreachable hosts cause no warning here, because the calling command already reports them.
+        The caller is responsible for warning about unreachable hosts.
         """
         from vswitchctl.model.views.health import HealthView
 
@@ -389,10 +389,7 @@ class Client(Transport):
 
 
 def _unknown_topology_remedy(name: str, known: list[str], listing: str) -> str:
-    """Return the advice for an unknown topology name.
-
-    The advice is the most similar name, a short list of all names, or the command that lists the topologies.
-    """
+    """Return a hint for the "unknown topology" error, such as a similar name that does exist."""
     from vswitchctl.topology.similar_names import suggest_name
 
     return suggest_name(name, known, "choose from") or (

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
 
 SECONDS = scaled(3.0)
-"""The total number of seconds for which completion waits for the daemon's replies."""
+"""The number of seconds that shell completion waits for the daemon before giving up."""
 
 Document = dict[str, Any]
 Completer = Callable[[typer.Context, str], list[str]]
@@ -34,7 +34,7 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
     from vswitchctl.cli.common.client import Client
     from vswitchctl.cli.common.context import daemon_at, invocation
 
-    # Read --socket and --url here, because Typer does not run their callback during shell completion.
+    # Typer skips the global options callback during completion, so read the options directly.
     options, params = invocation(ctx), ctx.find_root().params
     options.url = params.get("url") or None
     options.socket, options.token_file, options.ca_file = (
@@ -46,7 +46,7 @@ def _open_client(ctx: typer.Context) -> Iterator[Client]:
 
 def _fetch_topologies(client: Client) -> Iterator[Document]:
     """Yield every stored topology as JSON data."""
-    # Query only the daemon's own host ("."), because every host stores all topologies.
+    # Every host stores all topologies, so ask only the connected daemon (host=".").
     for view in client.get_json("/topologies", host="."):
         yield client.get_json(f"/topologies/{quote(view['name'], safe='')}", host=".")["document"]
 
@@ -61,8 +61,8 @@ def completing(
 ) -> Completer:
     """Create a shell completion callback that suggests names fetched from the daemon.
 
-    The function `documents` fetches JSON objects from the daemon. By default, it fetches the topologies. The
-    function `names` returns the names to suggest from one object, such as a topology's network names.
+    The callback first calls `documents` to fetch a list of JSON objects. It then calls `names` on each object
+    to extract the suggestions.
     """
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -79,12 +79,12 @@ def completing(
 
         with contextlib.suppress(*failures):
             # Query the daemon in a thread, so that one timeout covers the DNS lookup and all requests.
-            # Python imports can take seconds on a busy host, so they run before the request timeout starts.
+            # Create the client first, so that its slow imports do not count towards the timeout.
             thread = Thread(target=ask, args=(daemon.enter_context(_open_client(ctx)),), daemon=True)
             thread.start()
             thread.join(SECONDS)
             if not thread.is_alive():
-                # The shell prints the names, so omit names that contain control characters.
+                # Skip names with control characters, which are unsafe to print in a terminal.
                 return sorted(name for name in matches if escape_line(name) == name)
         return []
 

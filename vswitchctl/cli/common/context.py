@@ -119,10 +119,10 @@ def client(ctx: typer.Context, host: str | None = None) -> Client:
 
 
 def apply_client(ctx: typer.Context) -> Client:
-    """Return an API client that starts quickly, for commands that change a topology.
+    """Return an API client that is optimized for a fast start of commands such as `apply`.
 
-    Importing pydantic takes longer than applying a small change. If possible, the client therefore reads the
-    local daemon's replies without pydantic.
+    The client avoids pydantic if possible, because importing pydantic takes longer than applying a small
+    change.
     """
     from vswitchctl.cli.common.client import Client
 
@@ -134,17 +134,17 @@ FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
-"""The names of the settings for which any string is valid.
+"""The names of the settings that accept any string and therefore need no validation.
 
-If only these settings are set, the CLI can skip validation and avoid the slow import of pydantic.
+If the user configures no other settings, the CLI can avoid the slow import of pydantic.
 """
 
 
 def _socket_without_validation(asked: Invocation) -> Path | None:
-    """Find the path of the local daemon's socket quickly, without the slow import of pydantic.
+    """Return the path of the local daemon's socket, avoiding the slow import of pydantic.
 
-    Return None if the command needs pydantic anyway. This is the case with --json, --host, a remote daemon,
-    or a setting that needs validation.
+    Return None if the command uses --json, --host, a remote daemon or a setting that must be validated. The
+    caller must then load the settings with pydantic.
     """
     from vswitchctl import config_file
 

@@ -42,8 +42,8 @@ def plan_file(
 ) -> tuple[TopologyDocument | YamlFile, PlanView]:
     """Ask the daemon what a topology file would change. Return the topology and the planned changes.
 
-    The daemon normally parses a YAML file, because it can skip the unedited sections. If the daemon is
-    unreachable or too old, the CLI parses the file, so that the user still sees any errors in it.
+    A YAML file is sent unparsed, because the daemon has a cache that makes parsing faster. If the daemon is
+    unreachable or too old, the CLI parses the file itself and reports any errors in the file.
     """
     if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
         with suppress(OSError):

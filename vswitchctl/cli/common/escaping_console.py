@@ -1,4 +1,4 @@
-"""A Rich console that escapes control characters in all text. Use `output.console` to get this console."""
+"""A console for the Rich library that escapes control characters. `output.console()` returns it."""
 
 from __future__ import annotations
 

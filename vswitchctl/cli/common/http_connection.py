@@ -44,7 +44,7 @@ class UnixConnection(HTTPConnection):
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX)
         # Set SO_SNDTIMEO, so that connect(2) waits if the daemon's accept queue is full.
-        # Avoid Python's settimeout(), which makes connect(2) fail at once if the accept queue is full.
+        # With Python's settimeout(), connecting to a busy daemon would fail immediately.
         timeval = struct.pack("ll", max(1, int(self.timeout or 0)), 0)
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, timeval)
         try:
@@ -134,7 +134,7 @@ class Connections:
                 if connection.sock is None:
                     connection.connect()
                 connection.sock.settimeout(timeout)
-            # Ignore send errors, because the daemon may reply with an error before it reads the whole body.
+            # Read the reply even if sending fails, because the daemon may have rejected the request early.
             with suppress(ConnectionError), _report_failures_as(ConnectionError):
                 connection.request(method, target, body or None, {**self._headers, **headers})
             with _report_failures_as(ConnectionError):
@@ -161,9 +161,9 @@ class Connections:
     def _check_framing(self, response: HTTPResponse) -> None:
         """Raise ConnectionError if the connection was closed in the middle of the HTTP headers.
 
-        Python's http.client mistakes this case for a response with an empty body. The daemon always sends
-        Content-Length or Transfer-Encoding, so their absence reveals the truncation. A reverse proxy may omit
-        both headers, so a remote response is accepted if it has a body.
+        Python's http.client does not detect this failure. The daemon always sends Content-Length or
+        Transfer-Encoding, so a reply with neither header was cut off. The exception is a remote reply that
+        has a body, because a reverse proxy may have removed the headers.
         """
         if response.length is None and not response.chunked:
             with _report_failures_as(ConnectionError):

@@ -21,8 +21,8 @@ The request is repeated because the first attempt may arrive before the migratio
 def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
     """Make Ctrl-C abort the running VM migration instead of exiting the command at once.
 
-    `end` is the function that asks the daemon to abort. If the migration then fails, Aborted is raised. A
-    second Ctrl-C exits the command as usual.
+    The first Ctrl-C calls `end`, which must ask the daemon to abort. A second Ctrl-C exits the command. An
+    aborted migration raises Aborted.
     """
     finished = threading.Event()
 

@@ -71,7 +71,7 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
     """Print each text on a line of its own, on standard output or standard error."""
     stream = sys.stderr if err else sys.stdout
     stream.writelines(f"{escape_line(line)}\n" for line in lines)
-    stream.flush()  # Keep the lines in order if stdout and stderr go to the same file.
+    stream.flush()  # Flush, so that stdout and stderr stay in order if both go to one file.
 
 
 def print_document(text: str, *, markup: bool = False) -> None:
@@ -95,7 +95,7 @@ def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict
 
     try:
         text = to_json(value, indent=2).decode()
-    except PydanticSerializationError:  # Use the json module if a file name in the data is not UTF-8.
+    except PydanticSerializationError:  # Pydantic cannot encode non-UTF-8 file names, so use `json`.
         from json import dumps
 
         text = dumps(to_jsonable_python(value), indent=2, ensure_ascii=False)

@@ -33,9 +33,8 @@ def is_file(text: str) -> bool:
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
     """Return the topology name for a command-line argument that is either a name or a file path.
 
-    If both a topology and a file match, the topology wins. Raise NotFound if the file is missing or its
-    topology has not been applied. If `destroyed` is true, deleted topologies in the version history count
-    too.
+    An existing topology takes precedence over a file of the same name. Raise NotFound if the file is missing
+    or has not been applied. Pass `destroyed=True` to also accept topologies that have been deleted.
     """
     if not may_be_file(text):
         return text
@@ -88,7 +87,7 @@ def name_in_file(file: Path) -> str:
         return load_file(file).require().name
     content = read_text(file, source, FORMATS)
     if content is None:
-        # The file could not be read. Call the topology loader to raise an error that explains why.
+        # The file is unreadable, so let `load_file` report the reason as an exception.
         return load_file(file).require().name
     text, file_format = content
     name = None if file_format == "graphml" else _declared_name(text, file_format == "json")

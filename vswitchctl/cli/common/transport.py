@@ -39,10 +39,10 @@ RETRY_TIMEOUT: Final = 60.0
 """The maximum number of seconds to keep retrying after HTTP 429 (Too Many Requests)."""
 
 MIN_BYTES_PER_SECOND: Final = 50_000
-"""The assumed worst-case speed at which the daemon processes an uploaded topology.
+"""The lowest expected speed at which the daemon processes an upload, in bytes per second.
 
-The client uses this speed to give large uploads a longer timeout. For example, a topology with 10,000
-endpoints has 3 MB and gets 60 extra seconds.
+The request timeout grows with the upload size at this rate. For example, a 3 MB topology (10,000 endpoints)
+gets 60 extra seconds.
 """
 
 EMPTY: Final[Mapping[str, Any]] = {}
@@ -69,8 +69,8 @@ class Transport:
     ) -> None:
         """Prepare to send requests to a local or remote daemon.
 
-        If `host` is given, the daemon forwards the requests to that host. To learn which hosts the daemon
-        could not reach, pass a dictionary as `missing`. It receives one error message per unreachable host.
+        If `host` is given, the daemon forwards the requests to that host. If a `missing` dictionary is given,
+        the client stores an error message in it for each unreachable host.
         """
         self._daemon = daemon
         self._missing = missing
@@ -135,8 +135,8 @@ class Transport:
     ) -> bytes:
         """Send an HTTP request, and return the body of the reply.
 
-        To guard against concurrent edits, set `query['expected']` to the topology's version number. The
-        number is sent in a precondition header, such as If-Match.
+        `query['expected']` may hold a topology version number. The daemon then rejects the request if the
+        topology has a different version, which protects against concurrent edits.
         """
         parameters = {name: value for name, value in query.items() if value is not None}
         headers = _precondition_headers(parameters.pop("expected", None))

@@ -1,4 +1,4 @@
-"""Parse the daemon's replies without pydantic, whose import would dominate a short command's run time."""
+"""Parse the daemon's replies without pydantic, because importing pydantic slows the CLI's start."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final
 PLAN_FIELDS: Final = frozenset(
     {"topology", "generation", "changes", "flows", "warnings", "foreign", "addresses", "findings"}
 )
-"""The JSON fields that the `apply` command needs in the daemon's preview of a topology change."""
+"""The JSON fields that `vswitchctl apply` requires in the daemon's reply to a plan request."""
 
 OPERATION_FIELDS: Final = frozenset(
     {"id", "topology", "kind", "generation", "state", "step", "done", "total", "errors", "seconds", "hosts"}
@@ -30,8 +30,8 @@ class JsonObject(dict[str, Any]):
 def read_object(content: bytes | str, required_fields: Set[str]) -> JsonObject | None:
     """Parse a JSON reply without pydantic. Return None if it is invalid or lacks a required field.
 
-    An older daemon may omit fields. If the result is None, parse the reply with pydantic, which fills in
-    default values.
+    On None, the caller should fall back to pydantic, which supplies defaults for the fields that an older
+    daemon omits.
     """
     try:
         reply = json.loads(content, object_hook=JsonObject)

@@ -83,7 +83,7 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        # In a command such as `flows list`, "list" was not an object's name, so retry without a filter.
+        # No object is named "list", so treat a command such as `flows list` as plain `flows`.
         ctx.params[selector] = None
         return super().invoke(ctx)
 
@@ -106,7 +106,7 @@ class Command(TyperCommand):
 
 
 class Group(TyperGroup):
-    """A group of commands that accepts `--json` before its subcommand."""
+    """A Typer command group that accepts `--json` before the subcommand, as in `db --json status`."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not ctx.resilient_parsing:

@@ -29,9 +29,9 @@ LISTING_COMMANDS: Final = {
     "meters": "bridge",
     "migrations": "migration",
 }
-"""Maps each command that prints a list to the argument that filters the list.
+"""Maps each listing command to the name of its positional filter argument.
 
-For example, `vswitchctl flows br0` filters by the argument `bridge`.
+For example, "flows" maps to "bridge", because `vswitchctl flows br0` lists the flows of bridge br0.
 """
 
 GROUPS: Final = {
@@ -46,7 +46,7 @@ GROUPS: Final = {
     "pki": ("pki", "show"),
     "import": None,
 }
-"""The command that `GROUP list` runs for each command group. For example, `db list` runs `db status`."""
+"""Maps each command group to its equivalent of `list`. For example, `db list` runs `db status`."""
 
 _EDIT_FILE: Final = "edit the topology file, and then use: vswitchctl apply FILE"
 _DESTROY: Final = "to delete a topology, use: vswitchctl destroy NAME"
@@ -200,10 +200,9 @@ def _count_names(arguments: list[str]) -> int:
 
 
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
-    """Remove a redundant verb from the arguments, so that `events list` means `events`.
+    """Remove a redundant verb from the arguments, so that `events list` becomes `events`.
 
-    Keep the verb if it could be an object's name. For example, `flows list` could mean the flows of a bridge
-    named "list".
+    Ambiguous commands stay unchanged. For example, `flows list` could refer to a bridge named "list".
     """
     if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
         return arguments

@@ -14,7 +14,10 @@ FORMAT_OPTIONS: Final = ("-o", "--output", "--format")
 JSON_FLAGS: Final = ("--json", "-json")
 FILE_OPTIONS: Final = ("-f", "--file", "--filename")
 TAKES_FILE_OPTION: Final = ("validate", "plan", "apply", "convert", "graph", "verify", "up")
-"""The commands that accept `-f FILE`. `destroy` is excluded, because there `-f` could also mean "force"."""
+"""The commands that accept `-f FILE`.
+
+`destroy` is not listed, because users may expect `destroy -f` to mean "force".
+"""
 
 OPTION_ADVICE: Final = {
     ("apply", "--dry-run"): "to see what would change, use: vswitchctl plan FILE",
@@ -92,7 +95,7 @@ def asks_for_json(word: Word, options: dict[str, Any]) -> bool:
         return False
     is_json = (word.value or "").lower() == "json"
     if word.option in options:
-        # Treat `--format json` as `--json`, unless the command's own option accepts the value `json`.
+        # If the command defines `--format` without a `json` choice, treat `--format json` as `--json`.
         choices = getattr(options[word.option].type, "choices", None)
         return is_json and choices is not None and "json" not in choices
     if not is_json:
