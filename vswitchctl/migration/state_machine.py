@@ -73,14 +73,14 @@ class Guest:
 
 
 class DesiredReports(NamedTuple):
-    """The database records in which a host announces the VMs that migrate from it or to it."""
+    """The database records that announce a host's outgoing and incoming VM migrations."""
 
     moves: frozenset[Move]
     arrivals: frozenset[Arrival]
 
 
 def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
-    """Return the migration reports that a host should publish for the given VMs and namespaces."""
+    """Return the records that a host should write to the database to announce its migrations."""
     moves, arrivals = set[Move](), set[Arrival]()
     for guest in guests:
         move = _desired_move(host, guest)
@@ -102,22 +102,19 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
-        # Keep the report of the previous migration while the VM is paused for a new migration.
-        # Deleting a report would make every host process a database update during the VM's downtime.
+        # While a VM is paused for a migration, keep the record of its previous migration.
+        # Avoid database writes during a VM's downtime, because every host must process them.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
-    # If the VM runs here after a failed migration, withdraw the report that the VM has left.
-    # The VM's original host also withdraws its report to recover the VM from a dead host.
+    # If a migration failed and the VM still runs here, delete the record of that migration.
+    # Delete the migration record if the VM runs on its original host again after a host failure.
     takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
     return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
 
 def _made_last_handover(host: str, guest: Guest) -> bool:
-    """Return whether `host` was the source host of the VM's latest migration.
-
-    If the VM still runs on `host`, that migration has failed.
-    """
+    """Check whether the VM's latest migration started on `host`."""
     last_number = max((move.number for move in guest.moves), default=0)
     return any(
         move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves
@@ -127,13 +124,11 @@ def _made_last_handover(host: str, guest: Guest) -> bool:
 def _destination_candidates(host: str, guest: Guest) -> list[str]:
     """Return the possible destination hosts of a migrating VM.
 
-    The candidates are the hosts that have reported the VM's arrival.
+    A host qualifies if it has announced that the VM is arriving. While the VM still exists here, the
+    destination must also have a port for the VM. This condition excludes hosts that run a clone.
 
-    A candidate without a port for the VM might be running a clone. It is ignored while the VM is still on the
-    source host.
-
-    A report can also come from a host that has since died. Therefore, if the VM is shut off here or there are
-    several candidates, only hosts that already run the VM are returned.
+    A host may crash after its announcement. If several hosts qualify, or the VM is shut off here, the
+    function therefore accepts only hosts that already run the VM.
     """
     is_absent = guest.state is GuestState.ABSENT
     arrivals = [
@@ -145,10 +140,10 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
 
 
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
-    """Check whether this host's migration report for a VM is obsolete.
+    """Check whether this host's record of a VM's migration is obsolete.
 
-    When the VM's original host (`home`) withdraws its own report, the reports of all other hosts become
-    obsolete.
+    A VM's migration records form a chain that starts at its original host, `home`. If that host deletes the
+    first record, the whole chain is obsolete.
     """
     return own_move.host != home and not any(move.host == home for move in moves)
 

@@ -1,6 +1,6 @@
-"""Record the steps and the outcome of a live migration, as the destination host observes them.
+"""Record the steps and the outcome of a live migration on the destination host.
 
-The steps are derived only from the observed state, so a restarted daemon can complete an unfinished record.
+Progress is inferred from the VM's current state, so recording can continue after a daemon restart.
 """
 
 from __future__ import annotations
@@ -55,10 +55,10 @@ def find_last_handover(guest: Guest) -> Move | None:
 
 
 def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
-    """Return the migration record, updated with the VM's progress.
+    """Return a copy of a migration record with the newly completed steps added.
 
-    This function records three steps: the VM's port is created, the VM is assigned to the destination host,
-    and the VM runs. The transfer of conntrack entries is recorded elsewhere.
+    The possible steps are creating the VM's port, assigning the VM to the destination host, and resuming the
+    VM.
     """
     if guest.ported:
         record = with_step(record, Step.PORT_MADE, ms)
@@ -73,9 +73,9 @@ def _is_running_with_ports(guest: Guest) -> bool:
 
 
 def with_outcome(record: MigrationView, guest: Guest | None) -> MigrationView:
-    """Return the migration record, with its outcome filled in if the migration has ended.
+    """Mark a migration record as finished or failed if the migration has ended, and return it.
 
-    `guest` is None if the VM or namespace was removed from the topology.
+    `guest` is the migrating VM or namespace, or None if it was removed from the topology.
     """
     if guest is None:
         return _with_failure(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")

@@ -1,7 +1,7 @@
-"""Determine the migration state of each VM in multi-host topologies.
+"""Determine whether each VM is running on this host, arriving, leaving or absent.
 
-This code runs repeatedly while a VM switches hosts, so it must be fast. It therefore caches topology data,
-and skips the VMs that are unrelated to this host.
+This code runs during a migration, so it must be fast. It caches topology data and skips the VMs of other
+hosts.
 """
 
 from __future__ import annotations
@@ -26,10 +26,9 @@ _Key = tuple[str, str]
 
 
 class _DeclaredVm(NamedTuple):
-    """The settings of a VM in the topology file.
+    """A VM as the topology file defines it, before any migration.
 
-    `home` is the configured host, and `base` is the configured bridge. `nics` contains a (libvirt domain, MAC
-    address) pair for each NIC.
+    `home` is the VM's host, `base` is its bridge, and `nics` lists (domain, MAC address) pairs.
     """
 
     node: str
@@ -40,9 +39,9 @@ class _DeclaredVm(NamedTuple):
 
 
 class VmStateReader:
-    """Reads the migration state of a host's current and former VMs. This class is not thread-safe.
+    """Determines which VMs are running on a host, migrating to it or migrating away from it.
 
-    A VM is included if the topology file, libvirt or a migration report associates the VM with the host.
+    The class combines the topology file, libvirt's state and the migration records. It is not thread-safe.
     """
 
     def __init__(self, host: str) -> None:
@@ -124,7 +123,7 @@ def _group_by_vm(reports: Iterable[Report]) -> Mapping[_Key, tuple[Report, ...]]
 
 
 def _state(domain: Domain | None, silent: Collection[str]) -> GuestState:
-    """Return the migration state of a domain. `silent` contains the URIs of unreachable libvirt daemons."""
+    """Return the migration state of a VM. `silent` lists the libvirt URIs that do not reply."""
     if silent if domain is None else domain.uri in silent:
         return GuestState.UNKNOWN
     if domain is None or not domain.active or domain.starting:

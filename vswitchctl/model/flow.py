@@ -72,10 +72,10 @@ def cookie(value: FlowValue) -> int:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """A bridge's flow table, split into many small dictionaries to make comparisons fast.
+    """A mapping of a bridge's flows that is stored in many small chunks.
 
-    Two versions of the table share their unchanged dictionaries, so a comparison can skip them. The class
-    also works as one ordinary mapping of all flows, which is built on first use.
+    A new version of the table reuses the unchanged chunks, so two versions can be compared quickly. The
+    chunks are merged only when a caller needs the whole table.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -125,17 +125,17 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     def owned(self, owners: AbstractSet[bytes]) -> int:
         """Count the flows whose cookie starts with one of the prefixes in `owners`.
 
-        A prefix identifies a topology object, such as an ACL (see `pipeline.cookies.beginning`). Flows are
-        stored in batches with a common prefix, so it is enough to check one flow per batch.
+        Each prefix identifies an object such as an ACL (see `pipeline.cookies.beginning`). All flows in one
+        chunk of the table have the same prefix, so only the first flow is checked.
         """
         parts = (part for parts in self.apps.values() for part in parts.values() if part)
         return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """Return (old flows, new flows) for the parts of this table that changed since `before`.
+        """Compare this flow table with an older version, and return (old flows, new flows).
 
-        The table consists of many small dictionaries. A dictionary that both versions share is skipped
-        without reading its flows.
+        The table is stored in chunks. The result contains all flows of the changed chunks, and no other
+        flows.
         """
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}

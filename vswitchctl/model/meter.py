@@ -40,17 +40,16 @@ SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
 
 PACKET_IN_SLOT = 7
-"""The offset of the packet-in meter within a block of eight meter IDs.
+"""The last meter ID in each block of eight IDs is reserved for rate-limiting packet-in messages.
 
-Each tenant has one meter that rate-limits its packet-in messages. The tenant's lowest VLAN tag selects the
-block.
+Each tenant has one packet-in meter. Its block number is derived from the tenant's lowest VLAN tag.
 """
 
 NUMBERS = range(len(OURS) // SLOTS)
-"""Meter IDs are allocated in blocks of eight, and this is the range of valid block numbers.
+"""The valid indexes for a block of eight meter IDs.
 
-Each rate-limited interface or uplink gets one block. Two topologies may use the same block, because they
-never share a bridge.
+Each rate-limited interface or uplink gets one block. Meter IDs are local to a bridge, so different topologies
+can use the same index.
 """
 
 
@@ -81,10 +80,9 @@ def limits_packet_ins(identifier: int) -> bool:
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
-    """Filter out the packet-in meters whose IDs exceed the datapath's limit, `highest_id`.
+    """Remove the packet-in meters whose IDs are too high for the datapath.
 
-    A tenant that loses its packet-in meter keeps working. Its packet-in messages are still rate-limited by
-    the bridge's shared controller meter.
+    This is safe, because the bridge also has an overall rate limit for packet-in messages.
     """
     if highest_id >= OURS.stop:
         return meters

@@ -1,6 +1,6 @@
-"""The description of one bridge from which the OpenFlow apps generate flows.
+"""Data types that describe a bridge's ports, MAC addresses, ACLs and routers.
 
-The description includes the ports, MAC addresses, flood ports, ACLs and routers of the bridge.
+The OpenFlow apps generate the bridge's flows from this data.
 """
 
 from __future__ import annotations
@@ -83,9 +83,9 @@ class Membership(NamedTuple):
 
 
 SERVICE = 0xFF
-"""A reserved overlay ID that marks the frames to and from a network's DHCP and DNS service.
+"""A special overlay ID that keeps a frame from being forwarded to other bridges.
 
-Frames with this ID are never forwarded to another bridge.
+The ID is used for the traffic of the built-in DHCP and DNS server.
 """
 
 Prefix = tuple[int, int]
@@ -170,16 +170,16 @@ class AclRule:
 
     @property
     def families_apart(self) -> tuple[int, ...]:
-        """Return the IP versions for which the rule needs separate flows, or (0,) if one flow covers both."""
+        """Return the IP versions to generate flows for, or (0,) if one flow can match IPv4 and IPv6."""
         has_ip_peers = self.peers is not None and any(term.family for term in self.peers)
         return self.families if has_ip_peers or self.protocol is not None else (0,)
 
 
 class Coverage(NamedTuple):
-    """A summary of the traffic directions that a port's ACLs filter.
+    """Says which kinds of rules a port's ACLs contain.
 
-    `covers_in` and `covers_out` are true if the direction has rules, so that unmatched traffic is denied.
-    `rejects_in` and `rejects_out` are true if the direction has a rule with the action 'reject'.
+    `covers_in` is true if there are inbound rules. Inbound traffic is then denied by default. `rejects_in` is
+    true if an inbound rule has the action 'reject'. The `_out` fields mean the same for outbound rules.
     """
 
     covers_in: bool
@@ -190,9 +190,9 @@ class Coverage(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class AclSet:
-    """The combined rules of an interface's ACLs, in evaluation order.
+    """The rules of all ACLs of one interface, in evaluation order.
 
-    `number` is a 32-bit ID that is derived from the names of the ACLs. `owner` names the first of these ACLs.
+    `number` is a 32-bit hash of the ACL names, and `owner` identifies the first ACL.
     """
 
     number: int
@@ -204,7 +204,7 @@ class AclSet:
 
     @property
     def coverage(self) -> Coverage:
-        """Return, for each traffic direction, whether the ACLs have any rules and any reject rules."""
+        """Return the directions (inbound, outbound) that have rules, and those that have 'reject' rules."""
         rejecting = [rule.inbound for rule in self.rules if rule.reject]
         return Coverage(
             self.covers(inbound=True), self.covers(inbound=False), True in rejecting, False in rejecting
@@ -212,7 +212,7 @@ class AclSet:
 
 
 class PortAcl(NamedTuple):
-    """The ACL settings of a port: its conntrack zone, its rule set's ID and the filtered directions."""
+    """The ACL settings of a port. `zone` is its conntrack zone, and `set` is the ID of its `AclSet`."""
 
     owner: Owner
     zone: int
@@ -321,7 +321,7 @@ class SwitchPort(NamedTuple):
 
 
 class KnownMac(NamedTuple):
-    """The MAC address of a declared endpoint (as an integer), and the port that leads to the endpoint."""
+    """A static MAC table entry for an endpoint that the topology defines."""
 
     tag: int
     mac: int
@@ -331,10 +331,10 @@ class KnownMac(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SentOn:
-    """A forwarding entry for a VM that is migrating to this host.
+    """A temporary MAC table entry for a VM that is migrating to this host.
 
-    During the migration, the source host still receives the VM's traffic and relays it here. This entry
-    forwards that traffic from the port `link` to the VM's new port `ofport`.
+    The old host relays the VM's traffic during the migration. The traffic arrives on the port `link` and is
+    sent to the VM's port `ofport`.
     """
 
     tag: int
@@ -345,9 +345,9 @@ class SentOn:
 
 
 class KnownAddress(NamedTuple):
-    """An IP address that belongs to exactly one declared endpoint.
+    """An IP address that the topology assigns to exactly one interface.
 
-    `version` is 4 or 6. `ofport` is the endpoint's port, or None if the endpoint is on another bridge.
+    `ofport` is the interface's OpenFlow port, or None if the interface is on another bridge.
     """
 
     tag: int
@@ -412,10 +412,7 @@ class Neighbour:
 
 
 CONNECTED_ROUTE = 0
-"""The route number for the subnets that are directly connected to a NAT router's outside.
-
-Static routes are numbered from 1, so the number 0 is free for this purpose.
-"""
+"""The route ID for a NAT router's directly connected external subnets. Static routes start at 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -459,10 +456,10 @@ class FloatingRange:
 
 @dataclass(frozen=True, slots=True)
 class FloatingSource:
-    """Permission for one MAC address to announce the virtual IP addresses in `prefix`.
+    """Allows the MAC address `mac` to claim a virtual IP address within `prefix`.
 
-    The network's gateway learns the owner of a virtual IP from these announcements. `gateway` is the
-    gateway's own MAC address.
+    The network's gateway then learns to send the traffic for the virtual IP to `mac`. `gateway` is the
+    gateway's MAC address.
     """
 
     tag: int
@@ -477,8 +474,8 @@ class FloatingSource:
 class NextHop:
     """An external router whose MAC address is learned through ARP or neighbour discovery.
 
-    Packets for this router are first addressed to the placeholder `mac`. The learned address replaces the
-    placeholder at the uplink. `gateway` is the (IP address, MAC address) from which the lookups are sent.
+    `mac` is a placeholder, which the bridge replaces with the real MAC address when a packet leaves through
+    the uplink. `gateway` holds the source IP and MAC address for the ARP or ND requests.
     """
 
     tag: int
@@ -569,9 +566,9 @@ class LanGateway:
 
 @dataclass(frozen=True, slots=True)
 class LanWatch:
-    """The port through which Open vSwitch exchanges heartbeats with other hosts on a physical LAN.
+    """A bridge port that exchanges heartbeats with the other hosts on a physical LAN.
 
-    `uplink` is the port that leads to the LAN. `mac` is the source address of the heartbeats.
+    The heartbeats have the source address `mac`, and leave through the port `uplink`.
     """
 
     owner: Owner
@@ -582,10 +579,10 @@ class LanWatch:
 
 
 class ServedAddress(NamedTuple):
-    """An IP address of a network's DHCP and DNS service.
+    """An IP address of a network's DHCP and DNS server.
 
-    `routed` is true if the network's gateway has the same IP address. In that case, packets are delivered to
-    the service only if they are for one of its TCP or UDP ports.
+    `routed` is true if the server shares the address with the network's gateway. The server then receives
+    only the packets for its own TCP and UDP ports.
     """
 
     version: int
@@ -595,10 +592,10 @@ class ServedAddress(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SwitchService:
-    """A network's DHCP and DNS service on this bridge.
+    """A network's DHCP and DNS server on this bridge.
 
-    `link_local` is the service's IPv6 link-local address, which router advertisements announce as the router
-    address. `gateway` is the MAC address of the network's router, or 0 if there is no router.
+    The server advertises its address `link_local` as the IPv6 default router. `gateway` is the MAC address of
+    the network's router, or 0 if there is no router.
     """
 
     owner: Owner
@@ -697,10 +694,9 @@ class SwitchNat:
 
 
 class Underlay(NamedTuple):
-    """The settings of an underlay bridge, which carries a host's tunnel traffic.
+    """The settings of an underlay bridge, which connects a host's tunnels to its physical NIC.
 
-    `ofport` is the OpenFlow port of the NIC. `versions` and `udp_ports` list the IP versions and the UDP
-    ports that the tunnels use.
+    `ofport` is the NIC's OpenFlow port, and `versions` lists the IP versions of the tunnels.
     """
 
     ofport: int
@@ -709,10 +705,7 @@ class Underlay(NamedTuple):
 
 
 class TunnelPacket(NamedTuple):
-    """The destination MAC address, IP version and UDP port that identify a tunnel packet.
-
-    The userspace datapath decapsulates the packets that match these values.
-    """
+    """The header values by which the userspace datapath recognises a tunnel packet to decapsulate."""
 
     mac: int
     version: int
@@ -720,9 +713,9 @@ class TunnelPacket(NamedTuple):
 
 
 class TunnelGuard(NamedTuple):
-    """A filter that drops forged VXLAN and Geneve packets inside virtual networks.
+    """A filter that stops VMs from sending forged VXLAN or Geneve packets.
 
-    Networks that may carry real tunnel traffic are not filtered. `exempt` lists their VLAN tags.
+    `exempt` lists the VLAN tags of the networks in which tunnel packets are allowed.
     """
 
     packets: tuple[TunnelPacket, ...]
@@ -734,12 +727,12 @@ NO_FEATURE_RESULTS: Mapping[str, Any] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """All data that is needed to generate the OpenFlow flows of one bridge.
+    """The input for generating the OpenFlow flows of one bridge.
 
-    Every tuple is sorted, so that the same topology always produces identical flows.
+    All tuples are sorted, so that the generated flows are deterministic.
 
-    `carried` lists the ports whose conntrack entries were copied from another host. `underlay` is set if the
-    bridge carries the host's tunnel traffic. `bond` is true if the bridge exists only to hold a bond.
+    `carried` lists the ports whose connections were transferred here by a VM migration. `underlay` is set for
+    the bridge that connects the tunnels to a NIC. `bond` is true for a bridge that only holds a bond.
     """
 
     name: str
@@ -762,4 +755,4 @@ class Switch:
     tunnel_guard: TunnelGuard | None = None
     next_hop_probes: tuple[NextHopProbe, ...] = ()
     features: Mapping[str, Any] = field(default_factory=lambda: NO_FEATURE_RESULTS, hash=False)
-    """Maps each feature's name to the data that its `CompileHooks.result` computed for this bridge."""
+    """Extra data for this bridge, by feature name. Each value comes from `CompileHooks.result`."""

@@ -36,10 +36,10 @@ The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to rou
 """
 
 UNFOLLOWED = {1: (9, 10, 17, 18), 58: (139, 140)}
-"""The harmless ICMP types that conntrack treats as invalid, indexed by IP protocol number.
+"""The harmless ICMP and ICMPv6 types that conntrack cannot track and therefore marks as invalid.
 
-Messages of these types belong to no connection. The types are used for router discovery (RFC 1256), address
-masks (RFC 950) and node information (RFC 4620).
+The keys are IP protocol numbers. The types are router discovery (RFC 1256), address mask (RFC 950) and node
+information (RFC 4620).
 """
 
 
@@ -176,7 +176,8 @@ AnyPeer = Annotated[Peer, BeforeValidator(_expand_peer)]
 MAX_LOG_RATE = 1000
 """The maximum log rate of an ACL rule, in lines per second.
 
-A higher rate would have no effect, because a bridge limits each tenant's packet-in messages to this rate.
+Each log line needs one OpenFlow packet-in message. A bridge sends at most this many packet-in messages per
+second for each tenant.
 """
 
 

@@ -70,7 +70,7 @@ def bounds(text: str) -> tuple[AnyAddress, AnyAddress]:
 
 
 def one_range(ranges: tuple[str, ...]) -> tuple[str, ...]:
-    """Reject a list of exactly two single addresses, because the user may have meant a range."""
+    """Reject a list such as [10.1.0.10, 10.1.0.99], which the user probably meant as a range."""
     if len(ranges) == 2 and not any("-" in text for text in ranges):
         raise ValueError(
             "a list of two addresses does not include the addresses between them; for a range, write "

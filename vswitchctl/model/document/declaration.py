@@ -1,7 +1,7 @@
-"""Define the YAML keys of the topology file with `key()`, and look up these definitions.
+"""Provide `key()`, which defines a YAML key of the topology file.
 
-A key's definition is the source of its storage format, JSON Schema, documentation and error messages. It also
-names the oldest vswitchctl release that supports the key. See docs/design/topology-keys.md.
+Each key is defined once. Serialisation, the JSON Schema, the documentation, error messages and version checks
+all use that definition. See docs/design/topology-keys.md.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ Model = type[BaseModel]
 
 @dataclass(frozen=True)
 class Quantity:
-    """The wording that error messages use for a numeric setting: a noun and a unit.
+    """The name and the unit of a numeric setting, for use in error messages.
 
     An example is `Annotated[int, Quantity("a MAC ageing time", "seconds")]`.
     """
@@ -74,7 +74,7 @@ def key(
     """
     release = Release(since) if isinstance(since, str) else since
     if release is not None and release.needed_to_read and since_if is None:
-        # Do not serialise the key if it has its default value, because older daemons reject unknown keys.
+        # Omit unused new keys when saving a topology, so that older daemons can still read it.
         unused = field_arguments["default_factory"]() if "default_factory" in field_arguments else default
         field_arguments["exclude_if"] = lambda value: value == unused
     field: Any = Field(default, **field_arguments)
@@ -104,7 +104,7 @@ class DeclaredKey:
         self.accepts_single_item = ONE_OR_MANY in field.metadata
 
     def describe_range(self) -> str:
-        """Return a text such as 'an MTU from 68 to 65535', or an empty string if the key has no range."""
+        """Describe the allowed values, as in 'an MTU from 68 to 65535'. Return '' if they are unbounded."""
         lowest, highest = (
             next((getattr(part, bound) for part in self._parts if hasattr(part, bound)), None)
             for bound in ("ge", "le")

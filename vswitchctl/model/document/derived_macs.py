@@ -6,9 +6,9 @@ import hashlib
 from functools import lru_cache
 
 DERIVED = "02:"
-"""The prefix of all derived MAC addresses, which marks them as locally administered unicast.
+"""The first byte of all generated MAC addresses.
 
-Only the second-least significant bit of the first byte is set (IEEE 802c).
+The value 02 marks an address as locally administered and unicast (IEEE 802c).
 """
 
 
@@ -22,7 +22,7 @@ def derived_mac(topology: str, end: str) -> str:
 def gateway_mac(topology: str, network: str) -> str:
     """Return the MAC address of a network's gateway, which is the same on every bridge.
 
-    The hashed name contains '::', so it cannot collide with the name of an endpoint.
+    The address is a hash of 'gateway::NETWORK'. No endpoint can have that name, because it contains '::'.
     """
     return derived_mac(topology, f"gateway::{network}")
 
@@ -33,41 +33,32 @@ def service_mac(topology: str, network: str) -> str:
 
 
 def lan_gateway_mac(topology: str, network: str, uplink: str) -> str:
-    """Return the MAC address that a network's gateway uses on the physical LAN behind an uplink.
-
-    The address is different on each host.
-    """
+    """Return the MAC address that a gateway uses on a physical LAN. It differs for each uplink."""
     return derived_mac(topology, f"gateway::{network}::{uplink}")
 
 
 def next_hop_mac(topology: str, network: str, address: str) -> str:
-    """Return a placeholder MAC address for a next hop whose MAC address the topology does not declare."""
+    """Return a placeholder for a next hop's MAC address, which must be learned at run time."""
     return derived_mac(topology, f"next-hop::{network}::{address}")
 
 
 def nat_host_mac(topology: str, network: str) -> str:
-    """Return the MAC address that the host doing source NAT for a network uses on the physical LAN."""
+    """Return the MAC address of a network's NAT gateway on the physical LAN."""
     return derived_mac(topology, f"nat-host::{network}")
 
 
 def nat_hop_mac(topology: str, router: str, address: str) -> str:
-    """Return a placeholder MAC address for a next hop of a NAT router.
-
-    A routed packet has this destination MAC address until NAT has translated the packet.
-    """
+    """Return the temporary destination MAC address that a packet has between routing and NAT."""
     return derived_mac(topology, f"nat::{router}::{address}")
 
 
 def probe_mac(topology: str, host: str) -> str:
-    """Return the source MAC address of the frames with which a host detects loops."""
+    """Return the source MAC address of a host's loop detection frames."""
     return derived_mac(topology, f"loop-probe::{host}")
 
 
 def vlan_probe_station(topology: str, uplink: str) -> int:
-    """Hash the topology and uplink names to a 32-bit ID.
-
-    The frames that test the uplink's VLANs carry this ID in their MAC addresses.
-    """
+    """Return a 32-bit hash that identifies an uplink in the MAC addresses of its VLAN test frames."""
     return int.from_bytes(hashlib.blake2b(f"{topology}/{uplink}".encode(), digest_size=4).digest())
 
 

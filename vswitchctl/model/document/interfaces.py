@@ -56,11 +56,10 @@ class AllowedPair(Entity):
 class NicSettings(Entity):
     """The base class for the settings that interfaces and port groups have in common.
 
-    Add new common settings here. A VM that is attached through libvirt takes their values from its port
-    group.
+    Add new common settings here. If a VM's libvirt XML selects a port group, the NIC inherits these settings
+    from the group.
 
-    Older settings, such as `acls`, are declared separately in the two subclasses, because they differ in
-    description, order and minimum release.
+    Some older settings, such as `acls`, are defined in both subclasses, because the two definitions differ.
     """
 
 
@@ -259,7 +258,7 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Replace `ip: auto` with the field `chosen`, which will hold the allocated IP addresses."""
+        """Remove 'auto' from `ip`, and set the field `chosen` to request automatic IP addresses."""
         if not isinstance(data, Mapping) or "ip" not in data:
             return data
         entries = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)

@@ -124,10 +124,10 @@ class Range(NamedTuple):
 
     @property
     def shares(self) -> int:
-        """Return the number of buckets for distributing clients over the NAT pool.
+        """Return the number of hash buckets that spread clients over the addresses of the NAT pool.
 
-        The lowest bits of a client's IP address select a bucket, and each bucket maps to one pool address. If
-        the pool size is not a power of two, extra buckets are used to even out the load.
+        A client's bucket is its IP address modulo this number, which is always a power of two. If the pool
+        size is not a power of two, extra buckets even out the load.
         """
         size = self.last - self.first + 1
         return size if size.bit_count() == 1 else min(MAX_POOL, 4 << size.bit_length())
@@ -165,36 +165,31 @@ class Helper(NamedTuple):
 HELPERS = (Helper("ftp", "tcp", 21), Helper("tftp", "udp", 69))
 
 HELPER_MARK_BIT = 7
-"""The bit of ct_mark that is set if a NAT connection uses a conntrack helper (FTP or TFTP).
+"""The ct_mark bit that flags NAT connections with a conntrack helper (FTP or TFTP).
 
-The related data connections inherit the bit. `model/state/conntrack.py` defines the lower bits of ct_mark.
+A data connection inherits the bit from its control connection. See `model/state/conntrack.py` for the lower
+bits.
 """
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
-"""The base numbers for the rules of floating IPs, port forwards and source NAT.
+"""Offsets for numbering a router's floating IPs, port forwards and source NAT in flow cookies.
 
-A router's flows store a rule number in their cookies, so that each flow can be traced to a setting. For
-example, `FORWARD_RULE + 2` is the second port forward. Numbers below `FLOATING_RULE` are static routes.
+For example, the flows of the second port forward have `FORWARD_RULE + 2` in their cookies. Static routes are
+numbered without an offset.
 """
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
-"""Identifies the flow that drops new connections when source NAT runs out of ports.
-
-The number is stored in the flow's cookie.
-"""
+"""This cookie value marks the flow that drops new connections when source NAT runs out of ports."""
 
 INSIDE_SOURCE_RULE = SOURCE_RULE + 2
-"""Identifies the anti-spoofing flows that drop external packets with an internal source address.
-
-The number is stored in the cookies of these flows.
-"""
+"""This cookie value marks the flows that drop external packets with a spoofed internal source."""
 
 
 def rule_path(rule: int) -> str:
-    """Return the router setting that produced a flow, given the rule number in the flow's cookie.
+    """Convert the rule number in a flow's cookie to the path of a router setting.
 
-    For example, '3' is the third static route, 'floating/1' is the first floating IP, and 'forwards/2' is the
-    second port forward. The result is empty for source NAT.
+    For example, the second port forward has the path 'forwards/2', and the third static route has the path
+    '3'. Source NAT has an empty path.
     """
     if rule >= SOURCE_RULE:
         return ""
@@ -204,9 +199,8 @@ def rule_path(rule: int) -> str:
 
 
 def place_in_list(rule: int) -> int:
-    """Convert the rule number in a flow's cookie to a list position in the router's settings.
+    """Return the 1-based index of the route, floating IP or port forward that produced a flow.
 
-    For example, the result is 2 for the second port forward. The result is 0 for source NAT, which is not a
-    list.
+    `rule` is the rule number from the flow's cookie. The result is 0 for source NAT.
     """
     return int(rule_path(rule).rpartition("/")[2] or 0)

@@ -42,7 +42,7 @@ def _expand_libvirt_boolean(value: object) -> object:
 
 
 OWN_NAME = "true"
-"""The internal form of `libvirt: true`, which means that libvirt uses the network's own name."""
+"""The stored value of `libvirt: true`. The network then has the same name in libvirt."""
 
 LibvirtName = Annotated[
     Name | None,

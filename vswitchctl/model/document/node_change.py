@@ -60,10 +60,10 @@ def is_of(link: Link, node: str) -> bool:
 
 
 def node_document(topology: Topology, name: str) -> NodeDocument | None:
-    """Return the definition of the named VM or namespace, or None if it does not exist.
+    """Return a VM or namespace with its links and its automatically assigned IP addresses.
 
-    The result includes the node's links and automatically assigned IP addresses. The `standalone` flag is
-    cleared, because it is recomputed when the node is stored.
+    Return None if the node does not exist. The node's `standalone` field is always false in the result.
+    Saving the node sets the field again.
     """
     node = topology.nodes.get(name)
     if not isinstance(node, EndpointNode):

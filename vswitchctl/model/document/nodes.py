@@ -192,7 +192,7 @@ class Vm(Placed):
 
     @property
     def nics(self) -> tuple[str, ...]:
-        """Return the distinct MAC addresses of the VM's NICs, including NICs with only VLAN interfaces."""
+        """Return the MAC address of each NIC of the VM. VLAN interfaces count as their parent NIC."""
         return tuple(dict.fromkeys(map(nic_of, self.interfaces)))
 
 

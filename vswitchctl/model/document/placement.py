@@ -24,8 +24,8 @@ Such a topology runs on the host where it was first applied.
 class RemoteSwitch(NamedTuple):
     """An Open vSwitch on a computer that runs no vswitchctl daemon.
 
-    `manager` is the host whose daemon manages the switch, and `address` is the switch's tunnel endpoint. Both
-    fields are empty if they are not set. `sessions` maps each bridge to its OpenFlow address.
+    The daemon on the host `manager` controls the switch remotely. `address` is the switch's tunnel IP
+    address, if it has one. `sessions` maps each bridge to its OpenFlow address.
     """
 
     manager: str
@@ -60,11 +60,10 @@ def _only_host(topology: Topology) -> str | None:
 
 
 def placement(topology: Topology) -> Mapping[str, str]:
-    """Return a mapping from each node to the host or remote switch that the node is on.
+    """Map each node to the host or remote switch that it runs on.
 
-    If the topology declares no hosts, every node maps to `HOME`. A node without a `host` key is on the host
-    of the bridge that it is linked to, directly or through Linux bridges. The mapping omits overlays, LANs
-    and nodes whose host cannot be determined.
+    By default, a node runs on the same host as its bridge. If the topology lists no hosts, all nodes map to
+    the placeholder `HOME`. Overlays, LANs and nodes with an unknown host are omitted.
     """
     if not topology.hosts:
         return dict.fromkeys(topology.nodes, HOME)
@@ -72,9 +71,9 @@ def placement(topology: Topology) -> Mapping[str, str]:
 
 
 def layout_parts(topology: Topology) -> tuple[object, ...]:
-    """Return a topology's nodes, links and hosts, for use as a cache key.
+    """Return a cache key that changes when a topology's nodes, links or hosts change.
 
-    The key omits ACLs and groups, so editing them does not invalidate the cached node-to-host mapping.
+    Editing an ACL or a group does not change the key.
     """
     return topology.nodes, topology.links, topology.hosts
 
@@ -88,8 +87,8 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
         a, b = (split_end(end)[0] for end in link.ends)
         neighbours[a].append(b)
         neighbours[b].append(a)
-    # A node without a `host` key is on the same host as the node that it is linked to.
-    # A bridge never inherits its host through a link, because links between bridges can span hosts.
+    # By default, a node runs on the same host as the node that it is linked to.
+    # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
     queue = list(node_hosts)
     for bridge in queue:
         for name in neighbours[bridge]:
@@ -123,7 +122,7 @@ def daemons(topology: Topology) -> Mapping[str, str]:
 def _declared_location(node: Node, only: str | None) -> str | None:
     """Return the host or remote switch that the topology file specifies for a node, or None.
 
-    `only` is the default host for bridges. It is set if the topology has exactly one host.
+    If the topology has a single host, pass its name as `only`. Bridges then default to that host.
     """
     if isinstance(node, Bridge):
         return node.switch or node.host or only
@@ -141,10 +140,10 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 
 
 def is_here(place: str | None, host: str, home: str) -> bool:
-    """Check whether a node is on `host`.
+    """Check whether a node that is assigned to the host `place` runs on `host`.
 
-    `place` is the node's assigned host. If `place` is empty, the topology's default host `home` is used. If
-    `home` is empty too, the result is true for every host.
+    An empty `place` stands for the default host, `home`. If there is no default host, the node runs on any
+    host.
     """
     return place is not None and (place or home or host) == host
 
@@ -167,10 +166,10 @@ UDP_PORTS = {"vxlan": 4789, "geneve": 6081}
 
 
 class TunnelEnd(NamedTuple):
-    """The attachment of a bridge to a point-to-point tunnel or to an overlay (a mesh of tunnels).
+    """One end of a tunnel, on the given bridge.
 
-    `link` is the index of the link in the topology. `mesh` is the name of the overlay, and is empty for a
-    point-to-point tunnel.
+    `link` is the index of the tunnel's link in the topology. If the tunnel belongs to a full-mesh overlay,
+    `mesh` is the overlay's name.
     """
 
     bridge: str

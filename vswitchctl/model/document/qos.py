@@ -187,7 +187,7 @@ class BothWays(BaseModel):
 def _both_directions_validator(check: Callable[[Any], Any]) -> BeforeValidator:
     """Return a validator that expands a single limit to {'in': limit, 'out': limit}.
 
-    The limit is validated first, so that an invalid value is reported only once.
+    The limit is checked before it is copied, so that the user does not get the same error twice.
     """
 
     def spread(value: Any) -> Any:

@@ -16,9 +16,9 @@ def parse_version(version: str) -> tuple[int, ...]:
 class Release:
     """The oldest vswitchctl release that supports a key of the topology file.
 
-    `message` and `remedy` form the error that users see if a host runs an older release. Both texts may
-    contain the placeholders `{keys}`, `{hosts}` and `{version}`. To use the default texts, write
-    `key(since="0.5.0")`.
+    If a host runs an older release, the user sees the error `message` and the advice `remedy`. Both are
+    format strings that may use `{keys}`, `{hosts}` and `{version}`. If the default texts are sufficient,
+    write `key(since="0.5.0")` instead of using this class.
     """
 
     version: str
@@ -28,13 +28,12 @@ class Release:
         "longer exists, remove it with 'vswitchctl host forget HOST'"
     )
     needed_to_read: bool = True
-    """Whether every host of the cluster must be upgraded before a topology may use the new key.
+    """If true, all hosts need this release. If false, only the hosts that run the topology need it.
 
-    The default is true, because each host reads all topologies to list them and to plan changes. If false,
-    only the hosts that run the topology must be upgraded.
+    The default is true, because every host must be able to parse every topology.
     """
     first_use_only: bool = False
-    """Whether to skip the check of host versions if the topology already uses this release's keys."""
+    """If true, host versions are checked only when a topology first uses a feature of this release."""
 
 
 NAT: Final = Release(

@@ -1,10 +1,9 @@
 """Convert IP addresses, MAC addresses, lists and integers from user input to a standard form.
 
-A subnet must have a prefix length. If '10.1.0.0' were accepted, a deny rule would block only that one
-address.
+Subnets must have a prefix length. Otherwise, a deny rule for '10.1.0.0' would block one address instead of
+the intended subnet.
 
-The checks are less strict for topologies that are already stored, so that these topologies keep their meaning
-after an upgrade.
+Topologies from the database are checked less strictly, so that an upgrade does not break them.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from typing import Any, Final
 from pydantic import BaseModel, BeforeValidator, ValidationInfo
 
 STORED: Final = {"stored": True}
-"""The pydantic validation context that lets stored topologies use the syntax of older releases."""
+"""Pass this context to pydantic when loading a stored topology, to accept outdated syntax."""
 
 
 def _is_stored(info: ValidationInfo) -> bool:
@@ -44,7 +43,7 @@ _HOST_BITS: Final = {
     family: {str(length): (1 << bits - length) - 1 for length in range(bits + 1)}
     for family, bits in ((AF_INET, 32), (AF_INET6, 128))
 }
-"""The host masks, indexed by address family and then by the prefix length as a string."""
+"""A lookup table of inverted netmasks. For example, `_HOST_BITS[AF_INET]['24']` is 0xff."""
 
 
 def as_numbers(text: str) -> tuple[int, int] | None:

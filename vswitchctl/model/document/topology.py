@@ -72,7 +72,7 @@ class Expect(Entity):
 def with_trunk(node: Namespace | Vm, networks: Mapping[str, Network]) -> Namespace | Vm:
     """Return the node with `trunk: all` expanded into one VLAN interface per network.
 
-    A network is skipped if the trunk already has an interface in that network.
+    Interfaces that the user has defined explicitly are not generated again.
     """
     generated = dict[str, Interface]()
     for name, interface in node.interfaces.items():
@@ -159,7 +159,7 @@ class Topology(Entity):
     def _complete_uplinks(self) -> Self:
         """Create an uplink node for each link between a physical LAN and a bridge.
 
-        Later processing then needs no special case for links to LANs.
+        The rest of the code can then treat these links like ordinary uplinks.
         """
         lans = {name: node for name, node in self.nodes.items() if isinstance(node, Lan)}
         if not lans:
@@ -235,9 +235,9 @@ class Topology(Entity):
         return spec.storm.over(network.storm) if network is not None else spec.storm
 
     def limited(self) -> tuple[str, ...]:
-        """Return the names of the interfaces and uplinks that have rate limits, in file order.
+        """Return the names of the rate-limited interfaces and uplinks, which need meter and queue IDs.
 
-        These interfaces and uplinks need IDs for their OpenFlow meters and outbound queues.
+        The names are in the order of the topology file.
         """
         uplinks = [name for name, node in self.nodes.items() if isinstance(node, Uplink)]
         return tuple(end for end in (*self.endpoints(), *uplinks) if self._metered(end))
@@ -270,19 +270,19 @@ class Topology(Entity):
         return derived_macs.service_mac(self.name, network)
 
     def lan_gateway_mac(self, network: str, uplink: str) -> str:
-        """Return the MAC address that a network's gateway uses on the physical LAN behind an uplink."""
+        """Return the MAC address that a gateway uses on a physical LAN. It differs for each uplink."""
         return derived_macs.lan_gateway_mac(self.name, network, uplink)
 
     def next_hop_mac(self, network: str, address: str) -> str:
-        """Return a placeholder MAC address for a next hop that has no declared MAC address."""
+        """Return a placeholder for a next hop's MAC address, which must be learned at run time."""
         return derived_macs.next_hop_mac(self.name, network, address)
 
     def nat_host_mac(self, network: str) -> str:
-        """Return the MAC address that the host doing source NAT for a network uses on the physical LAN."""
+        """Return the MAC address of a network's NAT gateway on the physical LAN."""
         return derived_macs.nat_host_mac(self.name, network)
 
     def nat_hop_mac(self, router: str, address: str) -> str:
-        """Return a placeholder MAC address for a router's next hop, used until NAT is applied."""
+        """Return the temporary destination MAC address that a packet has between routing and NAT."""
         return derived_macs.nat_hop_mac(self.name, router, address)
 
     def endpoint_mtu(self, end: str) -> int:
@@ -318,8 +318,7 @@ def entities(topology: Topology) -> tuple[str, ...]:
 def count_of(topology: Topology) -> int:
     """Quickly estimate the number of objects in a topology.
 
-    Most links attach one interface. Each link is therefore counted twice, which avoids counting the
-    interfaces.
+    To save time, the function assumes one interface per link instead of counting the interfaces.
     """
     sections = "hosts", "tenants", "networks", "nodes", "links", "links", "acls", "routers"
     return sum(len(getattr(topology, name)) for name in sections)

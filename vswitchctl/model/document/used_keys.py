@@ -1,7 +1,4 @@
-"""Search a topology for references to endpoints, and for keys that older releases lack.
-
-The search skips the sections in which no match is possible.
-"""
+"""Find the endpoints that a topology refers to, and the vswitchctl releases that it requires."""
 
 from __future__ import annotations
 
@@ -19,9 +16,9 @@ KeyPath = tuple[str | int, ...]
 
 
 def required_releases(part: object) -> dict[Release, set[str]]:
-    """Map each minimum vswitchctl release to the keys in `part` that require this release.
+    """Return {release: YAML keys} for the keys that only newer vswitchctl releases support.
 
-    `part` can be a whole topology, a single object such as a router, or a collection of objects.
+    The function searches `part`, which can be a whole topology or any section of a topology.
     """
     releases: dict[Release, set[str]] = {}
     for release, name in _find_releases(_unpack([part])):
@@ -30,9 +27,9 @@ def required_releases(part: object) -> dict[Release, set[str]]:
 
 
 def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
-    """Yield (release, key name) for each key in use that requires a minimum vswitchctl release.
+    """Yield (minimum release, YAML key) for each version-dependent key that the objects use.
 
-    Objects of the same type are checked in one batch, which avoids a function call for each object.
+    For speed, all objects of the same type are checked together.
     """
     for model in set(map(type, entities)):
         instances = [entity for entity in entities if type(entity) is model]
@@ -61,9 +58,9 @@ def _unpack(values: Iterable[Any]) -> list[Any]:
 
 
 def endpoint_references(entity: BaseModel, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
-    """Yield (key path, endpoint name) for each reference to a node or interface in an object.
+    """Search a topology object for references to nodes and interfaces, and yield (YAML path, name).
 
-    A key counts as a reference if it is defined with `refers_to_endpoint=True`.
+    Only the fields that are marked with `refers_to_endpoint=True` are searched.
     """
     for declared in _keys_leading_to(type(entity), "refers_to_endpoint"):
         for item_path, item in _items_with_paths(getattr(entity, declared.name), (*path, declared.name)):
@@ -83,7 +80,10 @@ def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]
 
 @cache
 def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
-    """Return the model's fields that have `option` set, either directly or in a nested field."""
+    """Return the fields of a model that were defined with the given argument of `key()`.
+
+    A field is also included if its nested model has a matching field.
+    """
     return tuple(
         declared
         for declared in declared_keys(model).values()

@@ -120,9 +120,9 @@ EndText = Annotated[
 
 
 def names_joined_vm(text: str) -> bool:
-    """Return whether the text names a VM that joined a network through libvirt.
+    """Check whether a name has the form NETWORK/DOMAIN.
 
-    These names have the form NETWORK/DOMAIN, whereas ordinary node names never contain a slash.
+    This form names a VM whose network is set in its libvirt XML instead of in the topology file.
     """
     return "/" in text
 

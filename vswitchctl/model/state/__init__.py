@@ -1,4 +1,4 @@
-"""The desired state and the observed state of a host. OpenFlow apps may import the names in `__all__`."""
+"""Data types for a host's desired and observed state. `__all__` is the public API for OpenFlow apps."""
 
 from typing import TYPE_CHECKING
 

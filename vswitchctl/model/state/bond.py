@@ -23,10 +23,10 @@ class BondMember(NamedTuple):
 
 
 class BondState(NamedTuple):
-    """The mode of a bond and the state of its members.
+    """The mode of a bond and the state of its member NICs.
 
-    `active` is the member that receives broadcasts, or is empty if no member is active. In active-backup
-    mode, the active member also sends all traffic.
+    `active` names the active NIC, if there is one. That NIC receives the broadcasts, and in active-backup
+    mode it sends all traffic.
     """
 
     mode: str
@@ -47,7 +47,7 @@ class BondState(NamedTuple):
 
     @property
     def without_partner(self) -> tuple[str, ...]:
-        """Return the members on which the physical switch does not negotiate LACP."""
+        """Return the NICs of the bond that have no LACP partner."""
         return tuple(member.name for member in self.members if member.partner is False)
 
     @property

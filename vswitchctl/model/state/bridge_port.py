@@ -1,8 +1,7 @@
-"""Encode the isolation and VLAN settings of a Linux bridge port as text for a device alias.
+"""Encode the isolation and VLAN settings of a Linux bridge port as text.
 
-libvirt configures these settings, and the kernel discards them when the port leaves the bridge. For example,
-'isolated vlans=42:pu,43' describes an isolated port that carries VLAN 42 untagged in both directions, and
-VLAN 43 tagged.
+The kernel forgets these settings when a port leaves its bridge, so vswitchctl saves them in the device's
+ifalias. For example, 'isolated vlans=42:pu,43' is an isolated port with native VLAN 42 and tagged VLAN 43.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class TimeoutResult(NamedTuple):
     """The result of setting the timeouts of conntrack zones."""
 
     complete: bool = True
-    """Whether the update is finished. If false, the caller must try again later."""
+    """False if some conntrack timeouts are not set yet. The caller must then try again later."""
     foreign_zones: frozenset[int] = frozenset()
     """The conntrack zones that were left unchanged, because another program has configured them."""
 
@@ -121,10 +121,10 @@ class Connection(NamedTuple):
 
     @property
     def opened(self) -> Connection:
-        """Return the original form of a conntrack entry that was copied from another host.
+        """Return this conntrack entry as it was before a VM migration copied it to this host.
 
-        A copy has extra bits in ct_mark, and its two directions may be swapped. This property clears the bits
-        and restores the directions.
+        Copying sets flags in ct_mark and may swap the original and reply directions. This property undoes
+        both changes.
         """
         if not self.mark & (CARRIED | RENEWED):
             return self

@@ -31,7 +31,7 @@ DEFAULT_MTU = 1500
 
 
 Transport = Literal["", "tls", "tcp"]
-"""The transport for remote libvirt connections, as in 'qemu+tls://'. Empty means no remote access."""
+"""The protocol on which libvirt accepts remote connections, or '' if it accepts none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,7 +242,7 @@ class VmFacts:
     def _missing_domain_reason(self, key: VifKey) -> str:
         """Return the message for a VM that does not exist in libvirt.
 
-        If another VM has the expected MAC address, the message explains what to do after renaming a VM.
+        If a VM with another name has the same MAC address, the message suggests that the VM was renamed.
         """
         name = self.names.get(key.mac)
         if not name:
@@ -254,7 +254,7 @@ class VmFacts:
         )
 
     def of(self, domains: frozenset[str]) -> VmFacts:
-        """Return a copy that describes only the given libvirt domains."""
+        """Return a copy of this object that contains only the data of the given VMs."""
         if not domains:
             return VmFacts()
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}

@@ -18,16 +18,15 @@ def host_port(device: str) -> str:
 
 
 def host_port_peer(device: str) -> str:
-    """Return the name of the bridge-side end of the veth pair that connects the host to a bridge."""
+    """Return the name of the veth peer of a host device such as 'eth0-host'. The peer is a bridge port."""
     return device_name("", device, "host port")
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitedUse:
-    """The settings, such as IP addresses, that the daemon expects to reappear on a NIC.
+    """A NIC's earlier settings, such as IP addresses. The daemon waits for the host to restore them.
 
-    The NIC had these settings before the daemon started. `record` is the path of the file in which they were
-    saved.
+    `record` is the path of the file in which the settings were saved.
     """
 
     configuration: tuple[str, ...]

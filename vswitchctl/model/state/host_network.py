@@ -26,7 +26,7 @@ class HostInterface:
     peer: str = ""
     """The other end of a veth pair, if that end is in the host's network namespace."""
     upper_kinds: frozenset[str] = frozenset()
-    """The kinds of the devices on top of this device, such as 'vlan' and 'macvtap'."""
+    """The types of the virtual devices that have this device as their parent, such as 'vlan'."""
     addresses: tuple[IPv4Interface, ...] = ()
     has_ipv6: bool = False
     """Whether the device has a global IPv6 address."""

@@ -11,13 +11,13 @@ from vswitchctl.model.state.resources import Owner
 
 
 class HostFilter(StrEnum):
-    """The kinds of frames that a filter on a device keeps away from the host's IP stack."""
+    """The modes of an ingress filter that keeps VM traffic out of the host's IP stack."""
 
     ALL = "all"
-    """Block all frames from reaching the host's IP stack. The userspace datapath still sees them."""
+    """Hide all frames from the host's IP stack. Open vSwitch's userspace datapath still receives them."""
 
     LINK_LOCAL = "link-local"
-    """Drop link-local frames, because a Linux bridge would pass them to the host's IP stack."""
+    """Drop only link-local frames, which a Linux bridge would otherwise deliver to the host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +41,9 @@ class ForeignDevices:
 
 
 class DeviceProtection(NamedTuple):
-    """Whether the host's IP stack is protected from the VM and namespace traffic on one device.
+    """The status of a device's ingress filter, which keeps VM traffic out of the host's IP stack.
 
-    `problem` says why the device is unprotected or cannot forward frames, and is empty if all is well.
-    `exposed` is true if frames can reach the host's IP stack through the device.
+    `problem` is an error message, or is empty. `exposed` is true if frames can reach the host.
     """
 
     owner: Owner
@@ -54,10 +53,9 @@ class DeviceProtection(NamedTuple):
 
 
 class Repair(NamedTuple):
-    """The result of repairing the filters that protect the host's IP stack.
+    """The result of restoring the ingress filters that keep VM traffic out of the host's IP stack.
 
-    `added` contains the devices whose missing filter was restored. `failed` contains the devices that still
-    have a problem.
+    `added` lists the repaired devices, and `failed` lists the devices that could not be repaired.
     """
 
     added: tuple[DeviceProtection, ...] = ()

@@ -40,10 +40,10 @@ class Report(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PeerRequest:
-    """An API request to the daemon of another host. The reply covers only that host.
+    """An API request to the daemon of another host. The reply describes only that host.
 
-    `path` includes the API prefix. If `tenant` is set, the request is restricted to that tenant. The request
-    times out if no data arrives for `seconds` seconds.
+    `path` is the full URL path. `tenant` optionally limits the request to one tenant's objects. `seconds` is
+    the read timeout.
     """
 
     path: str

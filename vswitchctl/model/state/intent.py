@@ -89,7 +89,7 @@ class Stored:
 
     @property
     def declared(self) -> Topology:
-        """Return the topology as its file declares it, without the VMs that joined through libvirt."""
+        """Return the topology as written in its file, without the VMs that were discovered in libvirt."""
         return self.document or self.topology
 
     @property
@@ -120,15 +120,15 @@ def nodes_at(stored: Stored, host: str) -> frozenset[str]:
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
-    """Return the parts of a topology that affect its conntrack zones, for use as a cache key.
+    """Return a cache key that changes whenever the topology's conntrack zones may have changed.
 
-    ACLs and groups are left out, so that editing them does not invalidate the cache.
+    Editing an ACL or a group does not change the key.
     """
     return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
 
 def entities_at(stored: Stored, host: str) -> frozenset[str]:
-    """Return the names of the topology objects that a host's daemon configures, such as 'nodes/web1'."""
+    """Return the names of the topology's objects on the given host, such as 'nodes/web1'."""
     topology = stored.topology
     places = daemons(topology).items()
     nodes = {name for name, place in places if is_here(place, host, stored.home)}
@@ -156,11 +156,10 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class PolicyChange:
-    """The replacement or removal of one ACL or group.
+    """A request to replace or delete one ACL or group.
 
-    `value` holds the new rules or the new group, and is None for a removal. `source` is the 'file:line' of
-    the definition, and `lines` holds the line number of each rule. Both fields are empty if the location is
-    unknown.
+    `value` is the new definition, or None to delete the object. If the definition comes from a file, `source`
+    is its 'file:line', and `lines` holds the line number of each rule.
     """
 
     section: Literal["acls", "groups"]
@@ -171,9 +170,9 @@ class PolicyChange:
 
     @property
     def sources(self) -> dict[str, str]:
-        """Return the 'file:line' of the changed ACL or group, and of each ACL rule.
+        """Map the changed ACL or group, and each of its rules, to a 'file:line' location.
 
-        The result has keys such as 'acls/web' for an ACL and 'acls/web/1' for its first rule.
+        For example, the key 'acls/web/1' stands for the first rule of the ACL 'web'.
         """
         file = self.source.rpartition(":")[0]
         rule_sources = {
@@ -219,10 +218,10 @@ class Generation:
 
 
 class Unconfirmed(NamedTuple):
-    """A topology change that is rolled back unless the user confirms it before the time `until`.
+    """A topology change that is rolled back unless the user confirms it in time.
 
-    `back` is the generation to restore, or 0 if the topology did not exist before. `host` is the host on
-    which the change was applied.
+    `until` is the deadline. `back` is the version to restore, or 0 if the topology is new. `host` is where
+    the user applied the change.
     """
 
     topology: str

@@ -17,10 +17,9 @@ DEFAULT_GROUP: Final = "default"
 """The port group that a NIC gets if its libvirt XML does not select a port group."""
 
 _UUID_PREFIX: Final = b"vswnet"
-"""The six-byte UUID prefix that marks the libvirt networks that vswitchctl created.
+"""The UUID of every libvirt network that vswitchctl creates starts with these six bytes.
 
-The mark is in the UUID, because network metadata can be changed only with libvirt 9.7 or later
-(virNetworkSetMetadata).
+Marking the networks with metadata instead would require libvirt 9.7 (virNetworkSetMetadata).
 """
 
 
@@ -82,9 +81,9 @@ class Member(NamedTuple):
 
 
 def effective(members: Iterable[Member]) -> list[Member]:
-    """Remove duplicates from the hosts' reports of VM NICs, and return the rest in a stable order.
+    """Return one record for each VM NIC, oldest first.
 
-    If several hosts report the same NIC, only the earliest report is kept.
+    If several hosts have recorded the same NIC, the oldest record wins.
     """
     earliest_reports: dict[tuple[str, str], Member] = {}
     for member in sorted(members, key=lambda report: (report.since, report.host, report.domain, report.mac)):
@@ -93,9 +92,9 @@ def effective(members: Iterable[Member]) -> list[Member]:
 
 
 class RefusedClaim(NamedTuple):
-    """The reason why vswitchctl rejected a host's claim that a VM's NIC is on that host.
+    """Records that a host claimed to run a VM, and why vswitchctl did not believe the host.
 
-    `temporary` is true if the rejection may be a brief side effect of a normal migration.
+    `temporary` is true if a migration in progress could explain the claim.
     """
 
     host: str
@@ -107,7 +106,7 @@ class RefusedClaim(NamedTuple):
 
     @property
     def text(self) -> str:
-        """Return a message that explains why the host's claim to a VM's NIC was rejected.
+        """Return a message that explains why vswitchctl does not believe that the host runs the VM.
 
         The MAC address is escaped with `repr`, because it is untrusted input.
         """
@@ -118,7 +117,7 @@ class RefusedClaim(NamedTuple):
 
     @property
     def remedy(self) -> str:
-        """Return advice for the operator on how to investigate the host's rejected report of a NIC."""
+        """Return troubleshooting advice for a host that wrongly claims to run a VM."""
         return (
             f"unless the VM is migrating, check whether host '{self.host}' runs a copy of the VM. If you "
             "find no copy, the host has falsely reported the VM's location. An attacker may be using a "

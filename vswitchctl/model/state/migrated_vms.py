@@ -6,11 +6,10 @@ from typing import NamedTuple
 
 
 class Move(NamedTuple):
-    """A host's report that a VM or namespace has migrated to another host.
+    """A database record which says that a VM or namespace has migrated from `host` to `to`.
 
-    `number` is 1 for the VM's first migration, 2 for the second, and so on. `base` is the bridge that the
-    topology file specified for the VM. The report becomes invalid if the user moves the VM to another bridge
-    in the file.
+    `number` counts the VM's migrations from 1. `base` is the VM's bridge in the topology file. If the user
+    changes that bridge, the record no longer applies.
     """
 
     host: str

@@ -53,7 +53,7 @@ def parse_owner(text: str) -> Owner | None:
 
 
 def parse_alias(alias: str | None) -> Owner | None:
-    """Return the topology object that a device's ifalias names, or None if it names no object."""
+    """Parse a device's ifalias, such as 'vswitchctl:lab/nodes/br-a'. Return None for other aliases."""
     return parse_owner(alias) if alias and alias.startswith(OWNER_PREFIX) else None
 
 
@@ -168,10 +168,10 @@ class TapSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostPortSpec:
-    """A device, such as 'eth0-host', that keeps the host connected while its NIC is in a bridge.
+    """A device, such as 'eth0-host', that takes over the host's addresses when its NIC joins a bridge.
 
-    Only the kernel datapath needs this device. `moved` is true if the NIC's MAC address, IP addresses and
-    routes have been moved to the device.
+    Only the kernel datapath needs this device. `moved` is true once the device has the NIC's MAC address, IP
+    addresses and routes.
     """
 
     owner: Owner
@@ -203,7 +203,7 @@ class UnderlaySpec:
 
     @property
     def has_bridge(self) -> bool:
-        """Check whether the tunnel NIC has a dedicated bridge. Only the userspace datapath needs one."""
+        """Check whether tunnel traffic uses an underlay bridge, as the userspace datapath requires."""
         return bool(self.addresses)
 
 
@@ -216,10 +216,9 @@ def carries_tunnels(owner: Owner) -> bool:
 
 
 def carries_bond(owner: Owner, bridge: str) -> bool:
-    """Check whether the bridge is an extra bridge that vswitchctl created for a bonded uplink.
+    """Check whether vswitchctl created the bridge only to hold the bond of an uplink.
 
-    These bridges are recognised by their generated names. An ordinary bridge has the same name as its node in
-    the topology.
+    A bond's bridge has a generated name, whereas an ordinary bridge has its name from the topology file.
     """
     return owner.entity.startswith("nodes/") and owner.entity != f"nodes/{bridge}"
 
@@ -259,8 +258,8 @@ class PortKey(NamedTuple):
 class VifMarks:
     """The metadata of a VM's port, stored in Interface:external_ids (ovs-vswitchd.conf.db(5)).
 
-    `domain` keeps the VM's name available while libvirt is unreachable. If vswitchctl took the port from
-    another bridge, `former` records that bridge and VLAN ('br0 tag=5'), so that the port can be moved back.
+    `domain` is the VM's name, which is needed when libvirt is unreachable. `former` is the port's original
+    bridge and VLAN, such as 'br0 tag=5'. vswitchctl uses it to move the port back.
     """
 
     iface_id: str
@@ -462,10 +461,10 @@ class ObservedOvs:
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A problem that a topology object still has after all changes were applied.
+    """A status and an explanation for a problem that the daemon cannot fix by itself.
 
-    `status` is 'failed' if a policy is not enforced. It is 'in-sync' if the object works but has a
-    limitation.
+    For example, the status is 'failed' if an ACL cannot be enforced. With the status 'in-sync', the
+    explanation is only a warning.
     """
 
     status: Literal["pending", "stale", "bypasses", "failed", "in-sync"]
@@ -551,7 +550,7 @@ class DesiredState:
     next_hop_probes: tuple[NextHopProbe, ...] = ()
 
     def answers_for(self, topology: str, network: str) -> bool:
-        """Check whether this host is the active gateway host of a network on its physical LAN."""
+        """Check whether this host currently acts as the network's gateway on the physical LAN."""
         owner = Owner(topology, f"networks/{network}")
         return any(gateway.owner == owner for gateway in self.answered)
 

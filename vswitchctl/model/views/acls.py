@@ -15,8 +15,7 @@ from vswitchctl.model.views.common import (
 class AclRuleView(Counted):
     """An ACL rule, with its hit counters summed over all bridges.
 
-    For a connection, the counters include only the packets from the side that opened the connection, because
-    only these packets are matched against the rules.
+    The reply packets of a tracked connection skip the rules, so they are not counted.
     """
 
     owner = "acls/{acl}"

@@ -8,7 +8,7 @@ from typing import Final
 ACTING: ContextVar[str] = ContextVar("acting", default="")
 """The caller of the current API request, such as 'uid 0' or 'token NAME'.
 
-The request's worker threads also see the value, because anyio copies the context.
+anyio copies this context variable into the worker threads that handle the request.
 """
 
 MAX_WRITE_WAIT: Final = 3600.0

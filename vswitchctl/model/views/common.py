@@ -11,13 +11,13 @@ from pydantic import BaseModel, ConfigDict, Field
 class View(BaseModel):
     """The base class of all API responses (views).
 
-    `owner` determines which tenant may see a response. For example, 'acls/{acl}' means the tenant that owns
-    the ACL named in the field `acl`. An empty `owner` hides the response from all tenants.
+    `owner` controls which tenant may see a response. For example, with 'acls/{acl}', a tenant sees only the
+    responses about its own ACLs. If `owner` is empty, no tenant sees the response.
 
-    `own_names` lists the fields in which a tenant sees only the names of its own objects. These fields must
-    be named after sections of the topology file, such as `acls`.
+    `own_names` lists the fields from which the names of other tenants' objects are removed. Each field must
+    be named like a section of the topology file, such as `acls`.
 
-    Validators are built on first use, because most processes need only a few views.
+    pydantic builds each model on first use, because most processes need only a few models.
     """
 
     model_config = ConfigDict(frozen=True, defer_build=True)
@@ -29,8 +29,8 @@ class View(BaseModel):
 class RequestBody(View):
     """The base class of API request bodies.
 
-    Lazy building of pydantic validators is disabled here, because it would print a warning. FastAPI
-    suppresses that warning only while it sets up the routes.
+    These pydantic models are built at import time. Building them on first use would print a warning, which
+    FastAPI hides only while it sets up its routes.
     """
 
     model_config = ConfigDict(defer_build=False)
@@ -46,9 +46,10 @@ class OnHost(View):
 
 
 class Counted(OnHost):
-    """The base class of API views whose packet and byte counters are summed over all hosts.
+    """The base class of API responses whose packet and byte counters are summed over all hosts.
 
-    `identity` names the fields that identify the same object on every host. In a sum, `host` is empty.
+    Two responses are added together if they agree in all fields that `identity` lists. The total has an empty
+    `host`.
     """
 
     identity: ClassVar[tuple[str, ...]]

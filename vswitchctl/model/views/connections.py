@@ -30,10 +30,7 @@ class ConnectionQuery:
 
     @property
     def whole_zones(self) -> bool:
-        """Check whether the filter has no condition on protocol, address, port or state.
-
-        The filter then matches entire conntrack zones.
-        """
+        """Check whether the filter selects whole conntrack zones rather than individual connections."""
         return not (self.protocol or self.address or self.state) and self.port is None
 
     @property
@@ -258,7 +255,7 @@ class MeterView(OnHost):
 
 
 class QueueView(OnHost):
-    """A QoS record or a queue of a port on a vswitchctl bridge, as stored in the Open vSwitch database."""
+    """A row of Open vSwitch's QoS or Queue table for a port on a vswitchctl bridge."""
 
     bridge: str
     port: str

@@ -16,7 +16,7 @@ A server in this state stores no further changes.
 
 
 class MemberView(View):
-    """A member of the intent database cluster, as seen by the database server that was queried."""
+    """The status of one server in the database cluster, as reported by the queried server."""
 
     address: str
     id: str = Field(
@@ -40,7 +40,7 @@ class MemberView(View):
 
 
 class ClusterView(View):
-    """The state of the intent database that this host uses."""
+    """The state of the configuration database that this host uses."""
 
     kind: Literal["file", "cluster", "remote"] = Field(
         description=(
