@@ -328,8 +328,8 @@ class Settings(BaseModel):
     def completed(self, environment: Mapping[str, str]) -> Self:
         """Return a copy of the settings, with unset values taken from another process's environment.
 
-        A variable is ignored if its value equals the default. This matters for defaults that depend on other
-        settings. For example, a default socket path must still change when `run_dir` changes.
+        Values that equal the default are not copied, so that they can still be derived from other settings.
+        For example, the default socket path must follow `run_dir`.
         """
         names = {f"{PREFIX}{name.upper()}": name for name in type(self).model_fields}
         given: dict[str, Any] = {

@@ -1,7 +1,7 @@
 """Multiply every timeout by VSWITCHCTL_TIME_SCALE, for very slow hosts such as emulated VMs.
 
-Many modules define timeouts as constants, so the variable is read once, before the settings are loaded.
-`Settings.time_scale` has the same value, and refuses a value that is not a number.
+The environment variable is read once at import time, because many timeouts are module-level constants. A
+non-numeric value is ignored here. It is reported later, when `Settings` is loaded.
 """
 
 from __future__ import annotations

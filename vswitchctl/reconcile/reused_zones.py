@@ -24,17 +24,20 @@ from vswitchctl.pipeline.zones import ZoneUse, block_zones, select_zone_flows, z
 class Zones:
     """Tracks which interface uses each conntrack zone.
 
-    `users` maps each zone to the OpenFlow cookie that identifies the interface. After a restart, the daemon
-    rebuilds `users` by reading the flows of each bridge. `seen` lists the bridges that the daemon has already
-    read.
+    `users` maps each zone to its interface, which is identified by an OpenFlow cookie. After a restart, the
+    daemon rebuilds this mapping by scanning the flows of each bridge. `seen` lists the bridges that have been
+    scanned.
     """
 
-    # Replace the `users` mapping instead of modifying it, because state snapshots refer to the same object.
+    # Never modify `users` in place, because other threads may be reading it. Assign a new mapping.
     users: Mapping[int, int] = field(default_factory=dict)
     seen: set[str] = field(default_factory=set)
 
     def learn_users(self, bridge: str, flows: FlowTable) -> None:
-        """Learn from a bridge's flows which interface uses each zone. Each bridge is scanned only once."""
+        """Scan a bridge's flows to find out which interface uses each conntrack zone.
+
+        Do nothing if the bridge has already been scanned.
+        """
         if bridge not in self.seen:
             self.seen.add(bridge)
             new_users: dict[int, int] = {}
@@ -44,9 +47,9 @@ class Zones:
                 self.users = {**new_users, **self.users}
 
     def given(self, desired: FlowTable, observed: FlowTable) -> set[ZoneUse]:
-        """Find the conntrack zones that the desired flows assign to a new interface.
+        """Find the conntrack zones whose owner would change if the desired flows were installed.
 
-        The result is a set of (zone, interface) pairs.
+        Return a set of (zone, new interface) pairs.
         """
         if desired == observed:
             return set()
@@ -54,31 +57,34 @@ class Zones:
         return self.not_flushed(zone_uses({key: to for key, to in entering if observed.get(key) != to}))
 
     def not_flushed(self, uses: Collection[ZoneUse]) -> set[ZoneUse]:
-        """Return the (zone, interface) pairs whose zone must be flushed before the interface uses it."""
+        """Return the (conntrack zone, interface) pairs that still need a conntrack flush.
+
+        A flush is needed unless the zone already belongs to that interface.
+        """
         return {(zone, user) for zone, user in uses if self.users.get(zone) != user}
 
     def flushed(self, uses: Collection[ZoneUse]) -> None:
-        """Record that the given conntrack zones were flushed and now belong to their new interfaces."""
+        """Record the new owner of each flushed conntrack zone. `uses` holds (zone, interface) pairs."""
         self.users = {**self.users, **dict(uses)}
 
     def had_another(self, uses: Collection[ZoneUse]) -> bool:
-        """Check whether any of the given conntrack zones was previously assigned to an interface."""
+        """Return whether any of the given conntrack zones has already been used by an interface."""
         return any(zone in self.users for zone, _ in uses)
 
 
 @dataclass(slots=True)
 class Handover:
-    """Tracks the conntrack zones that get a new interface during one reconcile pass.
+    """Tracks the conntrack zones that are reassigned to another interface in one reconcile pass.
 
-    A zone must be flushed before its new interface can use it. `waiting` lists the unflushed zones of each
-    bridge as (zone, new interface) pairs.
+    A zone's old connections must be flushed before the new interface uses the zone. `waiting` maps each
+    bridge to the (zone, new interface) pairs that still need a flush.
     """
 
     zones: Zones
     waiting: dict[str, set[ZoneUse]] = field(default_factory=dict)
 
     def closed(self, bridge: str, desired: FlowTable, observed: FlowTable) -> FlowTable:
-        """Return the desired flows, but block traffic to conntrack zones that still need to be flushed."""
+        """Return the desired flows, modified to block each conntrack zone that still needs a flush."""
         reassigned = self.zones.given(desired, observed)
         if not reassigned:
             return desired
@@ -90,9 +96,9 @@ class Handover:
 
 
 def pick_bridge_per_datapath(datapaths: Mapping[str, str]) -> list[str]:
-    """Choose one bridge for each datapath type, because each type has its own conntrack table.
+    """Choose one bridge of each datapath type, given a mapping from bridge name to datapath type.
 
-    `datapaths` maps each bridge to its datapath type.
+    Bridges of the same type share a conntrack table, so one bridge is enough to access that table.
     """
     return sorted({kind: bridge for bridge, kind in sorted(datapaths.items(), reverse=True)}.values())
 

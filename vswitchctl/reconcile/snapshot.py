@@ -1,7 +1,7 @@
 """Define the data that the reconcile loop exchanges with other threads.
 
-Other threads read the loop's state from a `Snapshot`. Background threads can also send values to the loop. A
-`Fact` is the key that identifies one of these values.
+The loop publishes its state as a `Snapshot`. Background threads send their results to the loop as key-value
+pairs. Each key is a `Fact` object.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, eq=False)
 class Fact(Generic[Value]):
-    """A typed key for a value that a background thread sends to the reconcile loop.
+    """A key under which a background thread publishes a value to the reconcile loop.
 
-    For example, the key TRANSFERRED_ZONES identifies a set of conntrack zones. Only one thread may send
-    values for each key. The thread must not modify a value after sending it.
+    For example, a set of conntrack zones is published under the key TRANSFERRED_ZONES. Each key must have
+    only one publishing thread. A published value must not be modified.
     """
 
     description: str
     default: Value
 
     def value_in(self, facts: SubmittedFacts) -> Value:
-        """Return the value that a background worker submitted under this key, or the default."""
+        """Look up this key in `facts`, and return its value. Return `self.default` if the key is missing."""
         return cast(Value, facts.get(self, self.default))
 
 
@@ -45,9 +45,12 @@ class Snapshot:
     """The state of a host's reconcile loop at one moment. Any thread may keep and read a snapshot."""
 
     last_pass: Pass = field(default_factory=Pass)
-    """The result of the last completed reconcile pass. It is marked as stale if the loop is stuck."""
+    """The result of the last completed reconcile pass.
+
+    While the reconcile loop is stuck, the result is flagged as outdated (`stale`).
+    """
     step: PassStep = field(default_factory=PassStep)
-    """This field shows the progress of the running reconcile pass."""
+    """The progress of the reconcile pass that is currently running."""
     facts: SubmittedFacts = field(default_factory=dict)
     failed_ports: frozenset[PortKey] = frozenset()
     """The tunnels and uplinks that were down in the last reconcile pass.
@@ -55,16 +58,19 @@ class Snapshot:
     New ports that are still starting up are not included.
     """
     zone_users: Mapping[int, int] = field(default_factory=dict)
-    """This field maps each conntrack zone to the flow cookie of the interface that uses the zone."""
+    """Maps each conntrack zone to its interface. An interface is identified by its OpenFlow cookie."""
     dirty_bridges: int = 0
     """The number of bridges whose OpenFlow flows must be read from the switch again."""
     hang: Activity | None = None
-    """The step in which the reconcile loop is stuck, or None if the loop is making progress."""
+    """Describes what the reconcile loop was doing when it got stuck. None if the loop is not stuck."""
 
     def fact(self, fact: Fact[Value]) -> Value:
-        """Return the last value that a background worker submitted for a key, or the key's default."""
+        """Return the latest value that a background thread has sent for the key `fact`.
+
+        Return `fact.default` if no value has been sent.
+        """
         return fact.value_in(self.facts)
 
     def has_zone(self, zone: int, interface: Owner) -> bool:
-        """Check whether a conntrack zone has been flushed and given to an interface."""
+        """Return whether the interface owns the conntrack zone, which implies that the zone was flushed."""
         return self.zone_users.get(zone) == cookie(interface)

@@ -19,9 +19,9 @@ class TapGuard(Watcher):
     """Checks after each reconcile pass that the nftables table for isolating TAP devices exists."""
 
     def __init__(self, guard: Callable[[], bool]) -> None:
-        """Store the function `guard`, which creates the nftables table if the table is missing.
+        """Store the callback `guard`, which must create the nftables table for TAP isolation if needed.
 
-        `guard` returns whether it created the table, and may raise OSError.
+        The callback returns True if the table was missing. It may raise OSError.
         """
         self._guard = guard
         self._plugged = False
@@ -29,8 +29,8 @@ class TapGuard(Watcher):
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """After a reconcile pass, recreate the nftables table for TAP isolation if it is missing.
 
-        The table is needed only if TAP devices are attached to Open vSwitch. Do nothing if the pass's result
-        is stale, because its list of TAP devices may be outdated.
+        Do nothing if no TAP device is attached to Open vSwitch, or if the pass could not get a current list
+        of TAP devices.
         """
         taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
         self._plugged = any(not tap.master for tap in taps.values())
@@ -47,8 +47,8 @@ class TapGuard(Watcher):
                     "While the daemon is stopped, this table isolates the TAP devices of VMs from "
                     "Linux bridges"
                 )
-        # Restoring the table fails if the kernel lacks nftables support for bridges.
-        # A debug message is enough, because attaching the TAP device already logged a warning.
+        # Creating the nftables table fails if the kernel does not support nftables for bridges.
+        # Log the failure at debug level, because a warning was logged when the TAP device was attached.
         except OSError as error:
             LOG.debug(
                 (

@@ -23,10 +23,10 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 HANG_TIMEOUT: Final = scaled(40.0)
-"""The seconds without progress after which the reconcile loop counts as stuck.
+"""The reconcile loop is considered stuck after this many seconds without progress.
 
-Requests to the switch have a shorter timeout. An unresponsive switch is therefore reported as a failed
-request, and not as a stuck loop.
+The value is longer than the timeout for requests to the switch, so that waiting for a dead switch is not
+mistaken for a hang.
 """
 
 CHECK_INTERVAL: Final = 1.0
@@ -38,10 +38,10 @@ REMEDY: Final = (
 
 
 class Activity(NamedTuple):
-    """The step that a thread of the reconcile loop is working on.
+    """Describes what a reconcile thread is currently doing, for hang detection.
 
-    The step began at `since`. The thread counts as hanging if it reports no progress before `deadline`. Both
-    values are times of the monotonic clock.
+    `since` is the time at which the work started. The thread is considered stuck if it reports no progress by
+    `deadline`. Both times come from `time.monotonic()`.
     """
 
     thread: int
@@ -78,9 +78,10 @@ class WatchedLock:
         self.release()
 
     def acquire(self, timeout: float = -1, *, outlast_hang: bool = False) -> bool:
-        """Acquire the lock, or return False after `timeout` seconds. A negative timeout sets no limit.
+        """Acquire the lock, or return False after `timeout` seconds. A negative timeout means no limit.
 
-        If the reconcile loop hangs, raise Unreachable. With `outlast_hang`, keep waiting instead.
+        Raise Unreachable if the reconcile loop is stuck. Pass `outlast_hang=True` to keep waiting in that
+        case.
         """
         deadline = inf if timeout < 0 else time.monotonic() + timeout
         wait = 0.0
@@ -116,7 +117,7 @@ class WatchedLock:
 
     @contextmanager
     def watching(self, step: str) -> Iterator[None]:
-        """Watch the body of the `with` block for hangs, without acquiring the lock."""
+        """Enable hang detection for the code in the `with` block. This method does not acquire the lock."""
         self._unlocked = self._activity(threading.get_ident(), step)
         try:
             yield

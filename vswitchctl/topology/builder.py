@@ -27,13 +27,11 @@ def _locate_caller() -> Place:
 class TopologyBuilder:
     """Builds a topology through chained method calls that add networks, bridges, links and so on.
 
-    `build()` validates the topology and returns the same object that loading a topology file would return.
-    Until `document()` or `build()` is called, the builder checks only for duplicate names and undeclared
-    nodes.
+    The methods accept the keys of a topology file as keyword arguments. Pass any Python mapping for a YAML
+    mapping, and any iterable for a YAML list.
 
-    The keyword arguments of the methods have the same names and values as the keys in a topology file. Any
-    mapping or iterable can replace a YAML mapping or list. Every method that adds an object returns the
-    builder.
+    Duplicate names and undeclared nodes are detected as objects are added. Full validation happens in
+    `build()` or `document()`. `build()` returns the same `Topology` as loading an equivalent file.
     """
 
     def __init__(self, name: str, *, description: str = "") -> None:
@@ -219,9 +217,9 @@ def _to_plain_data(value: Any) -> Any:
 
 
 def _mark_nonempty_keys(keys: Mapping[str, Any], place: Place) -> MarkedDict:
-    """Return the non-empty keyword arguments, annotated with a file and line for error messages.
+    """Convert keyword arguments to a dict that remembers their source location for error messages.
 
-    Arguments that are None or empty are left out, so that their defaults apply.
+    Empty values and None are omitted, so that the defaults apply.
     """
     marked_keys = MarkedDict(place)
     for key, value in keys.items():

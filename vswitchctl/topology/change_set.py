@@ -87,9 +87,9 @@ class ChangeSet:
         return topology.model_copy(update=update)
 
     def applied_sources(self, sources: Mapping[str, str]) -> Mapping[str, str]:
-        """Return a view of the source locations ('file:line') with this change set applied.
+        """Return the 'file:line' of each topology entry as it will be after these changes.
 
-        A removed location appears as an empty string.
+        A deleted entry maps to an empty string.
         """
         return ChainMap(dict(self.sources), cast("dict[str, str]", sources))
 
@@ -127,7 +127,7 @@ class ChangeSet:
 
 @cache
 def _adapter(key: str) -> TypeAdapter[Any]:
-    """Return the pydantic adapter that serializes and parses the changes to one key of a topology."""
+    """Return a pydantic TypeAdapter for changes to a top-level topology key, such as 'networks'."""
     annotation: Any = Topology.model_fields[key].annotation
     if key in SETTINGS:
         return TypeAdapter(annotation)
@@ -190,7 +190,7 @@ def policy_change_set(topology: Topology, policy: PolicyChange) -> ChangeSet:
 def node_change_set(
     topology: Topology, name: str, node: Node | None, links: tuple[Link, ...] = (), source: str = ""
 ) -> ChangeSet:
-    """Return the change set that adds, replaces or removes one namespace or VM with all of its links."""
+    """Return a `ChangeSet` that adds, replaces or removes a namespace or VM, including its links."""
     old_links = links_at(topology, name)
     changed_links: dict[str, Link | None] = dict.fromkeys(map(_first_link_name, old_links))
     changed_links.update((_first_link_name(link), link) for link in links)
@@ -216,8 +216,8 @@ def source_changes(new: Mapping[str, str], old: Mapping[str, str]) -> dict[str, 
     A deleted location is returned as an empty string.
     """
     if isinstance(new, ChainMap) and isinstance(old, ChainMap) and len(new.maps) == len(old.maps):
-        # Each ChainMap holds one dictionary of source locations per database table.
-        # Skip the dictionaries that the old and new versions share, because they have not changed.
+        # `old` and `new` each consist of one dictionary per database table.
+        # To save time, skip a table if `old` and `new` use the very same dictionary for it.
         pairs = [pair for pair in zip(new.maps, old.maps, strict=True) if pair[0] is not pair[1]]
         new, old = ChainMap(*(pair[0] for pair in pairs)), ChainMap(*(pair[1] for pair in pairs))
     new, old = flat_sources(new), flat_sources(old)

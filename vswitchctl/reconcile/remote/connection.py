@@ -24,7 +24,7 @@ from vswitchctl.reconcile.watchdog import HANG_TIMEOUT
 from vswitchctl.time_scale import scaled
 
 QUERY_TIMEOUT = scaled(2.0)
-"""A query waits at most this many seconds while another thread uses the remote switch."""
+"""The maximum number of seconds that a query waits for a busy connection to a remote switch."""
 
 LIMITS = Limits(turn=QUERY_TIMEOUT, silence=scaled(5.0), whole=scaled(120.0), octets=256 * 2**20)
 """The timeouts and the size limit for OpenFlow replies from a remote switch.
@@ -33,10 +33,10 @@ The limits allow a dump of a million flows, which is 200 MB and takes about ten 
 """
 
 REMOTE_HANG_TIMEOUT = LIMITS.whole + HANG_TIMEOUT
-"""The seconds without progress after which a remote switch's reconcile loop counts as stuck.
+"""A remote switch's reconcile loop is considered stuck after this many seconds without progress.
 
-This timeout is longer than the OpenFlow reply timeout. A slow switch is therefore reported as a timeout, and
-not as a stuck loop.
+The value is longer than the OpenFlow reply timeout, so that waiting for a slow switch is not mistaken for a
+hang.
 """
 
 
@@ -55,8 +55,8 @@ class SwitchConnections:
     ) -> None:
         """Create the drivers and the reconcile loop for a remote switch.
 
-        `openflow` is a factory for the OpenFlow driver. The factory receives the bridge connections and a
-        callback for changes.
+        `openflow` is a function that creates the OpenFlow driver. It takes the same arguments as
+        `OpenFlowDriver`.
         """
         self._transports = RemoteTransports(switch.sessions, directory)
         self._ports: NamedPorts | None = None
@@ -94,10 +94,10 @@ class SwitchConnections:
             self._ovsdb.close()
 
     def _mark(self, bridge: str | None = None) -> None:
-        """Request a reconcile pass after a driver has detected a change on the switch.
+        """Ask the reconcile loop to run again, because something has changed on the switch.
 
-        No request is needed if the reconcile loop does not exist yet. The loop's first pass reads the whole
-        switch anyway.
+        During startup, the loop may not exist yet. Skipping the request is then safe, because the loop begins
+        by reading the whole switch.
         """
         if self._ports is not None and bridge is not None:
             self._ports.forget(bridge)

@@ -26,9 +26,10 @@ def merge_outcomes(here: Outcome | None, there: Outcome) -> Outcome:
 
 
 def restrict_to_declared(last: Pass, declared: Mapping[str, OvsBridgeSpec]) -> Pass:
-    """Remove the bridges that no topology declares from a remote switch's last reconcile result.
+    """Limit a remote switch's reconcile result to the bridges that belong to a topology.
 
-    The returned desired state always includes the `declared` bridges, even if the switch has never replied.
+    The bridges in `declared` are always added to the result's desired state, even if the switch has never
+    been reachable.
     """
     owned = {**declared, **last.desired.ovs.bridges}
     desired = replace(last.desired, ovs=OvsState(owned, last.desired.ovs.ports))
@@ -69,9 +70,9 @@ def merge_desired(here: DesiredState, passes: Sequence[Pass]) -> DesiredState:
 
 
 def merge_observed_ovs(here: ObservedOvs, passes: Sequence[Pass]) -> ObservedOvs:
-    """Merge the observed bridges and ports of the host and its remote switches.
+    """Add the bridges and ports of the remote switches to the host's observed Open vSwitch state.
 
-    The remaining data, such as the supported datapath types, is taken from the host alone.
+    All other fields, such as the supported datapath types, still describe only the host.
     """
     states = [here, *(remote_pass.ovs for remote_pass in passes if remote_pass.ovs is not None)]
     return replace(

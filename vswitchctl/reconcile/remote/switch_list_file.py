@@ -24,16 +24,16 @@ A deleted topology stays listed until its resources have been removed from the s
 
 
 class KnownSwitches:
-    """The file that lists the remote switches on which vswitchctl has resources.
+    """Reads and writes a file that lists the remote switches that vswitchctl has configured.
 
-    A restarted daemon needs the file to find the switches of deleted topologies.
+    With this file, a restarted daemon can clean up a switch even though its topology has been deleted.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def read(self) -> dict[str, tuple[RemoteSwitch, BridgesByTopology]]:
-        """Return the recorded switches, or an empty mapping if the file is missing or damaged."""
+        """Read the list of remote switches from the file. Return {} if the file is missing or damaged."""
         try:
             content = json.loads(self._path.read_text(encoding="utf-8"))
             return {
@@ -54,10 +54,10 @@ class KnownSwitches:
             return {}
 
     def write(self, switches: Mapping[str, tuple[RemoteSwitch, BridgesByTopology]]) -> None:
-        """Save the list of remote switches. If writing fails, log a warning and continue.
+        """Save the list of remote switches to the file. A write error is only logged as a warning.
 
-        After a restart, the daemon needs this list to remove deleted topologies from switches that were
-        unreachable.
+        A topology may be deleted while its switch is unreachable. The list lets the daemon clean up that
+        switch later, even after a restart.
         """
         content = {
             place: {

@@ -1,8 +1,8 @@
-"""Configure remote switches, which are switches that run no vswitchctl daemon.
+"""Configure remote switches, which are switches without their own vswitchctl daemon.
 
-Each switch gets its own reconcile loop, so that a slow or failing switch does not delay the others. These
-loops work like the local host's loop, but have no access to the switch's kernel. Their results are merged
-into the local host's results.
+The local daemon runs a separate reconcile loop for each switch, so that a slow or failing switch cannot delay
+the others. These loops cannot access the kernel of a switch. The daemon reports their results together with
+the results for the local host.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from vswitchctl.time_scale import scaled
 LOG = logging.getLogger(__name__)
 
 RESTART_INTERVAL = 60.0
-"""The loop of a remote switch restarts this many seconds after an unexpected exception.
+"""The number of seconds to wait before restarting a remote switch's crashed reconcile loop.
 
-The exception is caught because data from a switch must never terminate the daemon.
+Only that loop restarts, because bad data from a switch must never terminate the whole daemon.
 """
 
 STOP_TIMEOUT = scaled(5.0)
-"""Stopping a remote switch's reconcile loop waits at most this many seconds for its thread to exit."""
+"""The maximum number of seconds to wait for a remote switch's reconcile thread to exit."""
 
 
 class NoKernel:
@@ -88,8 +88,8 @@ _EMPTY_KERNEL_STATE = ObservedNetlink(NetlinkState(), {}, {}, {})
 class ReadOnlyIntentStore:
     """A read-only view of the topology database, for the reconcile loop of a remote switch.
 
-    The methods that write a status do nothing. The local host's reconcile loop writes the status of the
-    remote switch instead.
+    The `report` methods do nothing, because the local host's reconcile loop writes all status updates to the
+    database.
     """
 
     read: Callable[[], Intent]
@@ -162,17 +162,17 @@ class _Remote:
         }
 
     def end(self) -> None:
-        """Stop the switch's loop, close its connections, and wait briefly for the running pass."""
+        """Stop reconciling the switch, close its connections, and wait briefly for its thread to exit."""
         self.loop.stop()
         self.connections.close()
         self.thread.join(STOP_TIMEOUT)
 
 
 class RemoteSwitches(Watcher):
-    """Manages the reconcile loops of this host's remote switches.
+    """Runs one reconcile loop for each remote switch that this host manages.
 
-    Only the host's loop may call `follow` and `join`. A switch's thread calls `on_change` when the switch has
-    new results.
+    Call `follow()` and `join()` only from the host's own reconcile loop. The callback `on_change` reports new
+    results from a switch, and runs in the thread of that switch.
     """
 
     def __init__(self, host: str, connect: Connect, leftovers: KnownSwitches) -> None:
@@ -190,7 +190,10 @@ class RemoteSwitches(Watcher):
     # The host's reconcile loop calls the following methods.
 
     def follow(self, intent: Intent) -> None:
-        """Run a reconcile loop for each remote switch that this host manages or must still clean up."""
+        """Start and stop the reconcile loops of remote switches to match the stored topologies.
+
+        A switch that is no longer used keeps its loop until the switch has been cleaned up.
+        """
         wanted = self._managed_switches(intent)
         for place, (switch, bridges) in self._saved_switches.items():
             self._add_switch(place, switch, bridges)
@@ -244,7 +247,7 @@ class RemoteSwitches(Watcher):
         )
 
     def close(self) -> None:
-        """Stop the loops of all remote switches, and leave the switches configured."""
+        """Stop the reconcile loops of all remote switches, without removing their configuration."""
         self._closing.set()
         for remote in self._each():
             remote.loop.stop()
@@ -254,7 +257,7 @@ class RemoteSwitches(Watcher):
     # Any thread may call the following methods.
 
     def at(self, bridge: str) -> Loop | None:
-        """Return the loop of the remote switch that contains `bridge`, or None."""
+        """Return the reconcile loop that manages a remote bridge, or None if the bridge is not remote."""
         return next((remote.loop for remote in self._each() if bridge in remote.switch.sessions), None)
 
     def loops(self) -> list[Loop]:
@@ -263,9 +266,9 @@ class RemoteSwitches(Watcher):
 
     @contextmanager
     def reached(self, place: str, switch: RemoteSwitch) -> Iterator[Loop]:
-        """Yield the reconcile loop of a remote switch, so that the caller can query the switch.
+        """Provide the `Loop` object of a remote switch, through which the caller can query the switch.
 
-        If no topology uses the switch yet, a temporary connection stays open for the `with` block.
+        If the daemon is not managing the switch yet, connect to it for the duration of the `with` block.
         """
         remote = self._remotes.get(place)
         if remote is not None:
@@ -302,10 +305,9 @@ class RemoteSwitches(Watcher):
         return stored, remote_switches(stored.topology)
 
     def _add_switch(self, place: str, switch: RemoteSwitch, of: BridgesByTopology) -> _Remote:
-        """Connect to a remote switch, and create a thread for the switch's reconcile loop.
+        """Connect to a remote switch, and create its reconcile thread without starting the thread.
 
-        The thread is not started here. `follow()` starts it after finding out which topologies use the
-        switch.
+        `follow()` starts the thread once it knows which topologies use the switch.
         """
         connections = self._connect(place, switch, of)
         connections.loop.watch(self)
@@ -315,7 +317,7 @@ class RemoteSwitches(Watcher):
         return remote
 
     def _update_topologies(self, place: str, remote: _Remote, parts: Mapping[str, Stored]) -> None:
-        """Update the list of topologies on a switch. If any topology changed, request a reconcile pass."""
+        """Record which topologies use a remote switch, and reconcile the switch if any have changed."""
         names = remote.parts.keys() | parts.keys()
         changed = [name for name in names if remote.parts.get(name) is not parts.get(name)]
         if not changed:
@@ -329,15 +331,15 @@ class RemoteSwitches(Watcher):
         remote.loop.mark()
 
     def _save_switches(self) -> None:
-        """Save which topologies have resources on each switch. Call this before changing a switch."""
+        """Record on disk which topologies use each remote switch. Call this before modifying a switch."""
         self._leftovers.write(
             {place: (remote.switch, remote.of) for place, remote in self._remotes.items() if remote.of}
         )
 
     def _run(self, place: str, loop: Loop) -> None:
-        """Run the loop of a remote switch, and restart the loop after an unexpected exception.
+        """Run the reconcile loop of a remote switch, and restart the loop if it crashes.
 
-        Such an exception delays only the changes to this switch.
+        A crash does not affect other switches.
         """
         while True:
             try:
@@ -354,14 +356,14 @@ class RemoteSwitches(Watcher):
     # Each remote switch's reconcile thread calls the methods below.
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Queue the changes made on a remote switch, so that the host's reconcile loop reports them."""
+        """Pass the changes that were made on a remote switch to the host's reconcile loop for reporting."""
         if pass_changes.changes or pass_changes.flows or pass_changes.meters or pass_changes.flow_mods:
             with self._lock:
                 self._pass_changes.append(pass_changes)
         self.on_change()
 
     def hangs(self) -> None:
-        """Wake the host's reconcile loop, so that it reports that a remote switch's loop is stuck."""
+        """Notify the host's main reconcile loop that the thread of a remote switch is stuck."""
         self.on_change()
 
 
@@ -373,7 +375,7 @@ def _bridge_owners(place: str, topology: Topology) -> frozenset[Owner]:
 def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     """Return the status of the topology `name` on a remote switch, including any failures.
 
-    In the result, `gone` is true if the topology no longer uses the switch.
+    The result's field `gone` says whether the topology has stopped using the switch.
     """
     stored, bridges = remote.parts.get(name), remote.of[name]
     generation = 0 if stored is None else stored.generation
@@ -383,10 +385,10 @@ def _outcome(place: str, remote: _Remote, name: str, last: Pass) -> Outcome:
     if last.stale:
         failures = dict.fromkeys(bridges, last.stale)
         return Outcome(generation, verified=False, failures=failures, pending={}, gone=stored is None)
-    # If the remote switch reports no status for the topology, the topology has been fully removed from it.
+    # A missing status means that the topology has been completely removed from the switch.
     return last.outcomes.get(name) or Outcome(generation, verified=True, failures={}, pending={}, gone=True)
 
 
 def _switch_inputs(topology: Topology) -> tuple[object, ...]:
-    """Return the topology's nodes and hosts, as the key for caching its list of remote switches."""
+    """Return the parts of a topology that determine its remote switches, for use as a cache key."""
     return topology.nodes, topology.hosts

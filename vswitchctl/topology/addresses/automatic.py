@@ -2,12 +2,11 @@
 
 An interface keeps its assigned addresses when the topology changes.
 
-For IPv4, a hash of the MAC address selects the position in the address range. A VM that is deleted and
-created again therefore usually gets the same address, and a new VM is unlikely to get that address right
-away.
+An IPv4 address is chosen by hashing the MAC address. A recreated VM therefore usually gets its old address
+back, and other VMs are unlikely to take that address meanwhile.
 
-In an IPv6 /64 subnet, the assigned address is the SLAAC address that the VM derives from its MAC address.
-Port security and ACLs therefore know the address that the VM uses.
+In an IPv6 /64 subnet, a VM configures its own address with SLAAC. vswitchctl computes and assigns the same
+address, so that port security and ACLs match the VM's traffic.
 """
 
 from __future__ import annotations
@@ -32,13 +31,14 @@ The IP address has no prefix length.
 NONE_TAKEN: Final[Taken] = MappingProxyType({})
 
 USUAL_ADDRESSES = 4
-"""Each interface can get this many addresses before they count toward MAX_FURTHER_ADDRESSES."""
+"""The number of automatic addresses per interface that are exempt from MAX_FURTHER_ADDRESSES."""
 
 MAX_FURTHER_ADDRESSES = 10_000
-"""The maximum number of extra addresses that `ip: auto` may assign in one topology update.
+"""The maximum number of addresses that `ip: auto` may assign in one topology update.
 
-Extra addresses are those after the first USUAL_ADDRESSES of each interface. Each interface gets one address
-per subnet, so without a limit a small file could request millions of addresses.
+The first few addresses of each interface (USUAL_ADDRESSES) are not counted. The limit is needed because every
+interface gets an address in every subnet of its network. A small file could otherwise request millions of
+addresses.
 """
 
 
@@ -64,15 +64,15 @@ class NetworkAddresses:
                 self.hold(end, interface.ip)
 
     def hold(self, holder: object, addresses: Iterable[str]) -> None:
-        """Mark IP addresses as used by the interface `holder`, unless they already have an owner."""
+        """Record that the interface `holder` uses these IP addresses. Skip addresses already in use."""
         for text in addresses:
             self._holders.setdefault(strip_prefix_length(text), holder)
 
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
 
-        `kept` lists the interface's previous addresses, which are reused if possible. The search for a free
-        address skips addresses that the topology mentions. Raise Conflict if a subnet is full.
+        The interface's previous addresses (`kept`) are reused if possible. New addresses avoid any address
+        that appears elsewhere in the topology, such as in an ACL rule. Raise Conflict if a subnet is full.
         """
         if self._pools is None:
             return ()
@@ -91,10 +91,10 @@ class NetworkAddresses:
 
 
 def _has_automatic_interface(nodes: Mapping[str, Node]) -> bool:
-    """Check whether any interface of the nodes has `ip: auto`.
+    """Return whether any of the nodes has an interface with `ip: auto`.
 
-    This check runs whenever a whole topology is planned or applied, so the code avoids a function call for
-    each node.
+    The code reads `__dict__` directly for speed, because it runs every time a whole topology is planned or
+    applied.
     """
     by_node = [node.__dict__["interfaces"] for node in nodes.values() if "interfaces" in node.__dict__]
     chosen = {interface.chosen for interface in chain.from_iterable(map(dict.values, by_node))}
@@ -102,9 +102,9 @@ def _has_automatic_interface(nodes: Mapping[str, Node]) -> bool:
 
 
 _has_automatic_interface_cached: Final = Latest(_has_automatic_interface)
-"""A cached check for whether any interface has `ip: auto`.
+"""A cached version of `_has_automatic_interface`.
 
-The cache helps because many edits of a topology file leave the nodes unchanged.
+Many topology edits do not change the nodes, so the last result can often be reused.
 """
 
 
@@ -166,7 +166,7 @@ def with_chosen_addresses(
                 used[interface.network].add(strip_prefix_length(reused_address))
             else:
                 unassigned.append((end, interface, mac, pool))
-    # New addresses are assigned last, so that a new interface cannot get an existing interface's address.
+    # Assign new addresses only after all existing interfaces have reclaimed their old addresses.
     for end, interface, mac, pool in unassigned:
         try:
             chosen[end][pool] = free_address = pool.free(mac, used[interface.network])
@@ -237,10 +237,10 @@ class _PreviousAddresses:
         self._by_mac: Mapping[tuple[str, str], tuple[str, ...]] | None = None
 
     def of(self, end: str, interface: Interface, mac: str) -> tuple[str, ...]:
-        """Return the interface's previous IP addresses, with the best candidates for reuse first.
+        """Return the IP addresses that an interface had before, in order of preference for reuse.
 
-        A new topology may already contain assigned addresses if it comes from a rollback or an export. Those
-        addresses take priority over the addresses in the currently stored topology.
+        Addresses recorded in the new topology come first. They exist if that topology comes from a rollback
+        or an export. Addresses from the currently stored topology come second.
         """
         supplied_addresses = interface.chosen or ()
         if self._former is None:

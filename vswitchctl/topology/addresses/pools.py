@@ -24,9 +24,9 @@ SLAAC_LENGTH = 64
 """SLAAC works only in a /64, because interface identifiers have 64 bits (RFC 4291 section 2.5.1)."""
 
 NO_ADDRESS_LEFT = "no address is left"
-"""The prefix of the error message for an exhausted address pool.
+"""The first words of the error message for an address pool that has no free IP address.
 
-A host also stores this message as the reason when it rejects a NIC because no IP address is free.
+The same text is recorded as the reason when a VM's NIC is rejected for lack of an address.
 """
 
 
@@ -110,8 +110,8 @@ class NetworkPools:
         holes = self._group_by_subnet(named.in_network(name, subnets))
         self.pools: list[SubnetPool] = []
         for position, subnet_span in enumerate(subnets):
-            # Do not exclude a range that equals the whole subnet, because the pool would be empty.
-            # For example, a port security allow list may contain the whole subnet.
+            # The topology may mention the whole subnet, for example in a port security allow list.
+            # Ignore a mention of the whole subnet, because excluding it would leave no address to assign.
             excluded = [
                 *blocked.overlapping(subnet_span),
                 *(span for span in holes[position] if span != subnet_span),
@@ -129,7 +129,7 @@ class NetworkPools:
         return groups
 
     def group_by_pool(self, addresses: Iterable[str]) -> dict[SubnetPool, list[str]]:
-        """Sort addresses into the pools of their subnets. Addresses outside all subnets are left out."""
+        """Group IP addresses by the address pool of their subnet. Omit addresses that are in no subnet."""
         groups: dict[SubnetPool, list[str]] = {}
         for text in addresses:
             for position in self._index.positions(*Span.of(strip_prefix_length(text))):
@@ -154,10 +154,10 @@ class SubnetPool:
     def __init__(
         self, network: str, subnet: AnyNetwork, free: AddressSequence, blocked: SpanSet, *, has_range: bool
     ) -> None:
-        """Create the address pool of one subnet.
+        """Create the pool of assignable IP addresses for one subnet.
 
-        The addresses in `blocked`, such as the gateway address, are never assigned. An interface loses its
-        previous address if that address is now blocked.
+        `blocked` holds addresses that must never be assigned, such as the gateway address. If an interface
+        already has a blocked address, the interface gets a new address.
         """
         self._name, self._subnet, self._has_range = network, subnet, has_range
         self._free, self._blocked = free, blocked
@@ -176,10 +176,10 @@ class SubnetPool:
         return self._free.without(used).size
 
     def held(self, mac: str, kept: Sequence[str], used: Collection[str]) -> str:
-        """Return a preferred address for an interface, or '' if no preferred address is available.
+        """Choose an interface's SLAAC address or one of its previous addresses (`kept`).
 
-        In a SLAAC subnet, the first choice is the address derived from `mac`. The next choices are the
-        interface's previous addresses, which are listed in `kept`.
+        In a subnet that uses SLAAC, the SLAAC address has priority. Return '' if none of these addresses is
+        available.
         """
         network = int(self._subnet.network_address)
         slaac_addresses = [self._text(network | slaac_identifier(mac))] if self._uses_slaac else []
@@ -191,10 +191,11 @@ class SubnetPool:
         return ""
 
     def free(self, mac: str, used: Collection[str]) -> str:
-        """Return a free IP address, or raise Conflict if the pool is exhausted.
+        """Return an IP address that is not in `used`. Raise Conflict if the pool is exhausted.
 
-        A hash of the MAC address determines where the search starts. The pool caches which addresses are in
-        use, so call `forget_used()` after you remove an address from `used`.
+        The search starts at a position derived from a hash of the MAC address. The pool remembers used
+        addresses between calls. After releasing an address, call `forget_used()` to make the address
+        available again.
         """
         size = self._free.size
         digest = hashlib.blake2b(mac.encode(), digest_size=8).digest()
@@ -219,7 +220,7 @@ class SubnetPool:
         )
 
     def forget_used(self) -> None:
-        """Clear the cache of used addresses, so that the `free` method checks every address again."""
+        """Forget which IP addresses were in use, so that `free()` considers all addresses again."""
         self._next_try.clear()
 
     @property

@@ -75,10 +75,10 @@ def without(spans: Iterable[Span], holes: Iterable[Span]) -> list[Span]:
 
 
 class AddressSequence:
-    """Provides list-like access to the IP addresses in several sorted, non-overlapping ranges.
+    """Presents several sorted, non-overlapping IP address ranges as one indexable sequence.
 
-    The addresses in the sorted list `skipped` are left out. This class does not copy `skipped`, so that all
-    networks can share one large list.
+    `skipped` is a sorted list of addresses to exclude. The list can be large, so it is shared between
+    networks and is not copied.
     """
 
     def __init__(self, spans: Sequence[Span], skipped: Sequence[int]) -> None:
@@ -92,7 +92,7 @@ class AddressSequence:
         return AddressSequence(without(self._spans, holes), self._skipped)
 
     def _skipped_in(self, span: Span) -> range:
-        """Return the indexes of the entries in `_skipped` that lie inside the address range."""
+        """Return the list indexes of the excluded addresses (`_skipped`) that fall within `span`."""
         return range(bisect_left(self._skipped, span.first), bisect_right(self._skipped, span.last))
 
     def __getitem__(self, position: int) -> int:

@@ -29,8 +29,8 @@ _SPECIAL_SUBNETS = tuple(
 )
 """The subnets that contain all unspecified, loopback and multicast addresses.
 
-Since Python 3.13, an IPv4-mapped address such as ::ffff:127.0.0.1 can also be in these categories. The subnet
-::/80 covers the IPv4-mapped addresses.
+::/80 includes the IPv4-mapped addresses. That is necessary because Python 3.13 and later classify them like
+IPv4 addresses: ::ffff:127.0.0.1 is a loopback address, for example.
 """
 
 
@@ -122,11 +122,12 @@ def check_interface_addresses(subject: Subject) -> Iterator[Issue]:
 
 
 def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
-    """Quickly check that all addresses are valid host addresses in the given subnets.
+    """Return True if a quick test shows that all addresses are valid host addresses in the subnets.
 
-    False means only that the full check is needed. An address passes if it has its subnet's prefix length and
-    is not the subnet's first or last address. The full check is always needed if the subnets overlap or
-    contain special addresses, such as loopback or multicast addresses.
+    Each address must have its subnet's prefix length, and must not be the subnet's first or last address.
+
+    False does not mean that an address is invalid, but that the caller must run the full validation. The
+    result is always False for overlapping subnets and for special subnets, such as loopback or multicast.
     """
     ordinary_subnets = _parse_ordinary_subnets(subnets)
     for text in addresses:
@@ -139,10 +140,10 @@ def _are_inside(addresses: Iterable[str], subnets: tuple[str, ...]) -> bool:
 
 @lru_cache(maxsize=4096)
 def _parse_ordinary_subnets(texts: tuple[str, ...]) -> frozenset[tuple[int, int, int]]:
-    """Return each subnet as a tuple of integers: (IP version, network address, host mask).
+    """Convert subnets to integer tuples (IP version, network address, host mask) for fast lookups.
 
-    Return an empty set if any subnets overlap, or if a subnet overlaps the ranges of unspecified, loopback or
-    multicast addresses.
+    Return an empty set if the subnets overlap each other. Do the same if any subnet contains an unspecified,
+    loopback or multicast address.
     """
     subnets = [_network(text) for text in texts]
     spans = sorted(
@@ -233,10 +234,10 @@ def _check_host_address(address: AnyInterface, subnet: AnyNetwork, path: Path) -
 def _check_address_in_subnet(
     subject: Subject, placed: PlacedInterface, address: AnyInterface, path: Path, around: AnyNetwork | None
 ) -> Iterator[Issue]:
-    """Report an address that is outside its network's subnets or has an unsuitable prefix length.
+    """Report an IP address that is outside its network's subnets or has the wrong prefix length.
 
-    `around` is the subnet that contains the address, or None. The caller skips link-local addresses and
-    networks without subnets.
+    `around` is the subnet that contains the address, or None. Do not call this function for a link-local
+    address or for a network without subnets.
     """
     if around is None:
         listed = list_some(_subnets(subject, placed).subnets)

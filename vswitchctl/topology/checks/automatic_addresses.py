@@ -42,10 +42,10 @@ def check_subnet_available(subject: Subject) -> Iterator[Issue]:
 
 
 def physical_networks(topology: Topology) -> set[str]:
-    """Return the networks that probably contain physical devices which the topology does not list.
+    """Return the networks that are probably shared with physical devices outside the topology.
 
-    These networks are connected to a physical LAN. The exception is a tagged VLAN whose gateway is a virtual
-    router. Only the hypervisors are assumed to use that kind of VLAN.
+    A network qualifies if it is connected to a physical LAN. Tagged VLANs that have a virtual router are
+    excluded, because they are assumed to connect only the hypervisors.
     """
     names, routed = set[str](), router_of(topology)
     for node in topology.nodes.values():
@@ -57,9 +57,9 @@ def physical_networks(topology: Topology) -> set[str]:
 
 
 def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
-    """Warn if `ip: auto` could pick an IPv4 address that a device on a physical LAN already uses.
+    """Warn if `ip: auto` could cause an IPv4 address conflict with a device on a physical LAN.
 
-    Setting `range` or `reserved` for a subnet turns off the warning for that subnet.
+    There is no warning if the user has restricted the subnet's addresses with `range` or `reserved`.
     """
     physical = physical_networks(subject.topology)
     automatic_networks = {
@@ -85,8 +85,8 @@ def check_physical_lan_ranges(subject: Subject) -> Iterator[Issue]:
 def check_assigned_address_conflicts(topology: Topology, known: Topology) -> Iterator[Issue]:
     """Report each static IP address that `ip: auto` has already assigned to a different interface.
 
-    The assigned addresses come from the stored topology, `known`. Addresses in the network's `reserved` list
-    cause no conflict, because reserving an address makes `ip: auto` release it.
+    `known` is the stored topology, which holds the existing assignments. An address in the network's
+    `reserved` list is not reported, because the other interface will be given a new address.
     """
     holders = {
         (interface.network, strip_prefix_length(text)): end

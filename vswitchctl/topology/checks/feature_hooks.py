@@ -21,10 +21,10 @@ A check must not assume that the topology has passed the other checks.
 """
 
 FindNotes = Callable[[Topology, Mapping[str, str]], Iterator[Finding]]
-"""The type of a function that yields informational notes about a valid topology.
+"""The type of a function that yields hints about a valid topology, such as "this ACL is unused".
 
-The function receives the topology and the 'file:line' of each declaration. The function must have no side
-effects.
+Its arguments are the topology and a mapping from each entry to its 'file:line'. The function must have no
+side effects.
 """
 
 
@@ -44,15 +44,15 @@ class CheckHooks(Hooks):
     policy: tuple[Check, ...] = ()
     """Validation checks that read ACLs or ACL groups.
 
-    These checks should iterate over `Subject.acls` and `Subject.groups`. After a small change, those
-    properties contain only the affected entries, which keeps validation fast.
+    For speed, these checks should iterate over `Subject.acls` and `Subject.groups` instead of the whole
+    topology. During incremental validation, the two properties omit unaffected entries.
     """
 
     tightened: tuple[Check, ...] = ()
-    """Validation checks that are stricter than in an earlier release.
+    """Validation checks that reject values which an earlier release accepted.
 
-    An invalid value that is already in a stored topology causes only a warning, so that rollbacks keep
-    working. These checks must not read ACLs or groups.
+    If a rejected value is already in a stored topology, the error becomes a warning. Users can therefore
+    still roll back to that topology. These checks must not read ACLs or ACL groups.
     """
 
     notes: tuple[FindNotes, ...] = ()

@@ -87,7 +87,7 @@ def check_link_kinds(subject: Subject) -> Iterator[Issue]:
 def _check_link_kind(wired: WiredLink) -> Iterator[Issue]:
     a, b = wired.a, wired.b
     if wired.link.kind == "vlan":
-        return  # `checks/vlan_interfaces.py` checks the links of VLAN interfaces.
+        return  # Skip VLAN links, which `checks/vlan_interfaces.py` validates.
     first, second = wired.link.ends
     if first == second:
         yield Issue(wired.path, f"cannot link '{first}' to itself", "link two different nodes")
@@ -220,10 +220,9 @@ def check_missing_links(subject: Subject) -> Iterator[Issue]:
 
 
 def check_linux_bridge_networks(subject: Subject) -> Iterator[Issue]:
-    """Check that a Linux bridge and its neighbors are in the same network.
+    """Check that the VMs, namespaces and Linux bridges linked to a Linux bridge share its network.
 
-    vswitchctl does not use VLAN tags on a Linux bridge, so the bridge can carry only one network. The
-    neighbors that are checked are VMs, namespaces and Linux bridges.
+    A Linux bridge can carry only one network, because vswitchctl does not use VLAN tags on it.
     """
     for wired in subject.wired:
         for end, node, peer in wired.nodes:

@@ -78,7 +78,7 @@ def check_device_names(subject: Subject) -> Iterator[Issue]:
             yield Issue(("hosts", name, "underlay"), *problem)
     for placed in subject.interfaces:
         if isinstance(placed.node, Vm):
-            continue  # The name of a VM's interface is a MAC address, not a device name.
+            continue  # Skip VMs, whose interfaces are named by MAC address.
         problem = device_problem(str(placed.path[-1]))
         if problem:
             yield Issue(placed.path, *problem)

@@ -36,7 +36,7 @@ def check_networks_exist(subject: Subject) -> Iterator[Issue]:
 def _has_same_networks_as_lan(subject: Subject, node: Uplink | Lan) -> bool:
     """Return whether an uplink declares the same networks and VLAN tags as its physical LAN.
 
-    If so, the caller checks only the LAN. This avoids repeating the same error for every uplink.
+    Validation skips these uplinks, so that a mistake in the LAN is reported once and not once per uplink.
     """
     lan = subject.topology.nodes.get(node.lan or "") if isinstance(node, Uplink) else None
     return isinstance(lan, Lan) and (lan.network, lan.trunk) == (node.network, node.trunk)

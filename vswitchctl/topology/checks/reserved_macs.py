@@ -19,8 +19,8 @@ def check_reserved_macs(subject: Subject) -> Iterator[Issue]:
         interface = placed.interface
         if interface.mac or isinstance(placed.node, Vm):
             mac = topology.endpoint_mac(placed.end)
-            # Report only conflicts with the MAC addresses that vswitchctl generates.
-            # Conflicts with the MAC address of a next hop are reported by `features/routing/checks.py`.
+            # Check that the interface does not use a MAC address that vswitchctl generates for itself.
+            # `features/routing/checks.py` checks that no interface uses the MAC address of a next hop.
             use = reserved.derived_use(interface.network, mac)
             if use is not None:
                 yield _issue((*placed.path, "mac") if interface.mac else placed.path, mac, use)
@@ -43,8 +43,8 @@ def _check_allowed_pairs(
 ) -> Iterator[Issue]:
     """Report reserved MAC addresses in a port security allow list.
 
-    There is one exception: the list may contain a next hop's MAC address together with the next hop's IP
-    address. An interface needs both addresses to share a virtual IP (VRRP) with an external router.
+    The MAC address of a next hop is accepted if the list allows the IP address of that next hop too. This
+    exception lets an interface share a virtual IP (VRRP) with an external router.
     """
     for number, pair in enumerate(pairs):
         if pair.mac is None or (use := reserved.use(network, pair.mac)) is None:

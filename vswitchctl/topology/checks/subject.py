@@ -72,7 +72,7 @@ class WiredLink(NamedTuple):
 
     @property
     def nodes(self) -> tuple[tuple[str, Node, str], tuple[str, Node, str]]:
-        """Return a tuple (local name, local node, peer name) for each side of the link."""
+        """Return two tuples (name, node, name of the other endpoint), one for each endpoint of the link."""
         first, second = self.link.ends
         return (first, self.a, second), (second, self.b, first)
 
@@ -121,11 +121,11 @@ def has_vlans(node: Namespace | Vm, interface: str) -> bool:
 class Subject:
     """The topology that is being validated, with lookup tables that all checks share.
 
-    `broken` lists the entries that could not be loaded, such as 'nodes/web1'. These entries already have an
-    error, so the checks do not report references to them.
+    `broken` lists the entries that failed to load, such as 'nodes/web1'. To avoid follow-up errors, the
+    checks ignore references to these entries.
 
-    `changed_policy` is set if an update of a valid topology changes only ACLs and groups. The field lists the
-    changed entries, such as ('acls', 'web').
+    `changed_policy` allows incremental validation if only ACLs and ACL groups of a valid topology have
+    changed. It lists the changed entries, such as ('acls', 'web'). Otherwise it is None.
     """
 
     topology: Topology
@@ -171,10 +171,10 @@ class Subject:
 
     @cached_property
     def acls(self) -> Mapping[str, tuple[Rule, ...]]:
-        """Return the ACLs that need validation.
+        """Return the ACLs that must be validated, which are normally all ACLs.
 
-        If a change affects only ACLs and groups, return only the changed ACLs and the ACLs that refer to a
-        changed group.
+        If an update touches only ACLs and ACL groups, unaffected ACLs are skipped. An ACL is affected if it
+        has changed or uses a changed group.
         """
         if self.changed_policy is None:
             return self.topology.acls

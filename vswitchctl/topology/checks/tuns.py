@@ -26,7 +26,7 @@ def check_tun_names(subject: Subject) -> Iterator[Issue]:
 
 
 def check_tun_subnets_allowed(subject: Subject) -> Iterator[Issue]:
-    """Warn if port security would drop the packets that come from the subnet of a TUN device."""
+    """Warn if port security would drop packets whose source address is in a TUN device's subnet."""
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Tun) or not node.interfaces:
             continue

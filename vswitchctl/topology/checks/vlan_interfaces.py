@@ -72,9 +72,10 @@ def check_no_separate_links(subject: Subject) -> Iterator[Issue]:
 
 
 def check_trunks(subject: Subject) -> Iterator[Issue]:
-    """Check that a trunk interface (`trunk: all`) has a VLAN tag for each network of its tenant.
+    """Check the interfaces that have the setting `trunk: all`.
 
-    The trunk's native network needs no tag. A VLAN interface of a VM cannot be a trunk.
+    A trunk carries all networks of its tenant, so each network except the native network needs a VLAN tag. On
+    a VM, only a NIC can be a trunk, and not a VLAN interface on that NIC.
     """
     for placed in subject.interfaces:
         if placed.interface.trunk is None:

@@ -101,8 +101,8 @@ def _network_issues(subject: Subject, name: str, path: Path) -> Iterator[Issue]:
 def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collection[str]) -> Issue:
     """Return the error for an unknown endpoint name, with a suggested correction.
 
-    The suggestion may show an example of the `NETWORK/DOMAIN` syntax. The network in the example is taken
-    from `networks` if possible.
+    If the user may have meant a libvirt VM, the error shows an example such as 'blue/vm1'. `networks` lists
+    the preferred network names for that example.
     """
     remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node, in_libvirt = text.partition(":")[0], libvirt_names(subject.topology)

@@ -18,9 +18,9 @@ from vswitchctl.model.topology import Bridge, EndpointNode, LinuxBridge, Overlay
 from vswitchctl.topology.drawing.marks import STATUS_COLOURS, STATUS_MARKS, Attached, Drawing, Status
 
 WORST_FIRST = ("failed", "bypasses", "stale", "pending", "applying", "in-sync")
-"""The statuses, ordered from worst to best.
+"""The possible statuses of a drawn object, from worst to best.
 
-For each endpoint, the drawing shows the worst status among the node, the interface and the link.
+An endpoint's node, interface and link each have a status. The drawing shows only the worst of the three.
 """
 
 

@@ -12,9 +12,9 @@ from vswitchctl.topology.loading.marked_data import (
 
 
 class TextWithLine(str):
-    """A string from a file, together with the number of its first line, for use in error messages.
+    """A string that remembers the line number at which it starts in a file, for error messages.
 
-    Each line of the string corresponds to one line of the file.
+    The string must have the same line breaks as the file.
     """
 
     __slots__ = ("line",)

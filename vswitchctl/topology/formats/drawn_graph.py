@@ -29,10 +29,10 @@ GENERATED_ID: Final = re.compile(r"n?\d+(::n\d+)*")
 
 
 def apply_defaults(graph: AttributedGraph, source: Source) -> bool:
-    """Copy the default attributes of a GraphML file to the nodes and edges that lack them.
+    """Fill in missing node and edge attributes with the default values from a GraphML file.
 
-    networkx stores the defaults as attributes of the graph (see its readwrite/graphml.py). If the copies
-    would exceed a size limit, report an error and return False.
+    networkx keeps these values in the graph attributes 'node_default' and 'edge_default' (see its
+    readwrite/graphml.py). If the result would be too large, report an error and return False.
     """
     receivers = {
         "node_default": list(graph.vertices.values()),
@@ -111,8 +111,7 @@ def _link_identity(link: MarkedDict) -> object:
 def warn_of_ignored_attributes(graph: AttributedGraph, source: Source) -> None:
     """Warn that the graph's node labels and edge weights are ignored.
 
-    vswitchctl does not assume that a label is a node name or that a weight is a link cost. A file may use
-    these attributes for something else.
+    Their meaning differs from file to file, so vswitchctl does not use them as node names or link costs.
     """
     labelled = [
         (identifier, str(attributes["label"]), graph.vertices.places[identifier])
@@ -138,7 +137,7 @@ def warn_of_ignored_attributes(graph: AttributedGraph, source: Source) -> None:
 
 
 def _parse_weight(value: Any) -> float:
-    """Convert an edge weight to a number. A missing or invalid weight is 1, the default of other programs."""
+    """Convert an edge weight to a number. Return the usual default, 1, if it is missing or invalid."""
     try:
         return float(value)
     except (TypeError, ValueError):

@@ -15,10 +15,10 @@ The limit equals the maximum size of a topology file.
 """
 
 MAX_REPEATED_VALUES = 100_000
-"""The base limit on how many values YAML aliases or default attributes may expand to.
+"""The maximum number of values that expanding YAML aliases or graph defaults may produce.
 
-The limit grows with the file. For YAML aliases, it grows by 1 per character. For a graph's default
-attributes, it grows by VALUES_PER_ELEMENT per node or edge.
+Larger files get an extra allowance. A YAML file gets one more value per character. A graph gets
+VALUES_PER_ELEMENT more values per node or edge.
 """
 
 VALUES_PER_ELEMENT = 50

@@ -66,12 +66,12 @@ SECTIONS: Final = (
 """The top-level topology keys that a graph file stores as graph-level attributes."""
 
 ORDER: Final = "order"
-"""This edge attribute stores a link's position in the topology, because graph edges have no order."""
+"""The name of the edge attribute that preserves the order of the links in an exported graph."""
 
 INLINE_INTERFACE_KEYS: Final = ("network", "ip", "mac", "mtu")
-"""The interface settings that a graph file may put directly on a namespace node.
+"""The interface settings that a graph file can specify as attributes of a node.
 
-This shorthand works only for a namespace with one interface.
+The node must be a network namespace with exactly one interface.
 """
 
 _KEYS: Final = {
@@ -114,9 +114,9 @@ def is_program_attribute(key: str) -> bool:
 
 
 def add_import_hint(remedy: str, place: Place) -> str:
-    """Extend an error's suggested fix with a hint to run `vswitchctl import graph`.
+    """Append a suggestion to run `vswitchctl import graph` to the help text of an error.
 
-    The hint is added only for file types that the command supports.
+    The text is unchanged if that command does not support the file type.
     """
     path = PurePath(place.file)
     if path.suffix.lower() in (".graphml", ".gml", ".gexf", ".json", ".yaml", ".yml"):

@@ -1,11 +1,11 @@
-"""Converts a graph from networkx, GraphML or node-link JSON to the data of a topology.
+"""Converts a networkx, GraphML or node-link JSON graph to the structure of a topology file.
 
-Each vertex becomes a node, and each edge becomes a link. All other sections, such as `tenants`, are
-attributes of the graph itself.
+Each vertex becomes a node, and each edge becomes a link. Graph-level attributes become the other sections of
+the file, such as `tenants`.
 
-A vertex accepts the same keys as a node in a topology file. As a shortcut for drawings, a namespace with one
-interface may set `network`, `ip`, `mac` and `mtu` directly on its vertex. The attribute `interface` then
-names the interface, and defaults to eth0.
+Vertex attributes have the same names as the keys of a node. If a namespace has only one interface, its
+`network`, `ip`, `mac` and `mtu` can be vertex attributes too. That interface is named eth0, unless the
+attribute `interface` gives another name.
 """
 
 from __future__ import annotations

@@ -128,8 +128,8 @@ class _Reader(XmlReader):
             self.source.error(self.place.line, (), message, "remove one of the two attributes")
             return
         text = "".join(self.text)
-        # Record the text's starting line only if each line of the text is one line of the file.
-        # Line numbers would be wrong for text that contains an escaped line break, such as '&#10;'.
+        # Attach a line number to the attribute value only if its line breaks match the file's.
+        # An escaped line break, such as '&#10;', would make error messages point to the wrong line.
         lines_match = self.began + text.count("\n") == self.place.line
         value = self._value(identifier, text)
         attributes.put(
@@ -163,9 +163,9 @@ class _Reader(XmlReader):
             self._node(self.graph.vertices, part.xml.get("id", ""), attributes)
 
     def apply_defaults(self) -> bool:
-        """Give each element the default attributes that it lacks.
+        """Fill in missing attributes with the default values that the GraphML file declares.
 
-        Return False if the copied defaults would exceed a size limit.
+        If the result would be too large, report an error and return False.
         """
         uses = [(self._defaults_of(element), parts) for element, parts in self.closed.items()]
         error = defaults_error(*((defaults, len(parts)) for defaults, parts in uses))

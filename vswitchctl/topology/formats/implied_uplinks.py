@@ -26,9 +26,10 @@ def with_lan_links(topology: Topology, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def _find_implied_uplinks(topology: Topology) -> dict[str, str]:
-    """Return {uplink name: LAN name} for the uplinks that an exported file does not need to list.
+    """Find the uplink nodes that an export can omit, and return {uplink name: LAN name}.
 
-    The loader can recreate these uplinks exactly from a direct link between the bridge and the LAN.
+    The export links the bridge directly to the LAN instead. Loading that link generates the same uplink node
+    again.
     """
     lan_by_uplink = dict[str, str]()
     link_counts = Counter(end for link in topology.links for end in link.ends)

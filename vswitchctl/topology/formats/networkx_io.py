@@ -33,7 +33,7 @@ def plain(topology: Topology) -> dict[str, Any]:
         data["links"] = [link for link in data["links"] if link.get("kind") != "vlan"]
     for node in data.get("nodes", {}).values():
         for interface in node.get("interfaces", {}).values():
-            # Export `ip: auto` for an interface that is still waiting for its automatic IP address.
+            # If an automatic IP address has not been assigned yet, export it as `ip: auto`.
             if interface.get("chosen") == []:
                 del interface["chosen"]
                 interface["ip"] = [*interface["ip"], "auto"] if "ip" in interface else "auto"
@@ -155,8 +155,8 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    # No-break spaces need quotes, because an unquoted no-break space could be read as a normal space.
-    # Control characters need double quotes, because YAML supports escapes only inside double quotes.
+    # Quote text that contains a no-break space, which could be mistaken for a normal space.
+    # Use double quotes, because no other YAML style can escape control characters.
     style = (
         '"'
         if describe_ambiguity(text) or re.search(f"[{UNICODE_SPACES}]", text) or needs_escaping(text)

@@ -21,13 +21,13 @@ LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", 
 """The lowercase names of the attributes that may hold the display label of a node or a link."""
 
 _USED_ATTRIBUTES: Final = frozenset((*LABELS, *WEIGHT_ATTRIBUTES, "id", "key", "source", "target"))
-"""The attributes that a graph import reads. They never appear in the list of ignored attributes."""
+"""The attributes that a graph import understands, and therefore does not report as ignored."""
 
 _REQUIRED_KEY_BY_KIND: Final = {"vm": "domain", "uplink": "interface", "linux-bridge": "network"}
-"""Maps a node kind to an attribute that vswitchctl requires for that kind.
+"""The required attribute for each kind of node, for example 'domain' for the kind 'vm'.
 
-The import uses this attribute to tell vswitchctl's nodes from other programs' nodes. For example, a node of
-the kind 'vm' is a vswitchctl VM only if it has a 'domain'.
+Other programs may use the same kind names. An imported node that lacks the required attribute is therefore
+assumed to come from another program.
 """
 
 
@@ -88,8 +88,8 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
 def link_attributes(edges: Iterable[Edge], own: bool, notes: Notes) -> list[Edge]:
     """Convert edge attributes to link settings: weights become costs, and labels become descriptions.
 
-    Pass `own=True` if the graph already uses vswitchctl's format. Settings such as the link type and the UDP
-    port are then kept too.
+    `own` is true if the graph is in vswitchctl's format. In that case, settings such as the link type and the
+    UDP port are copied as well.
     """
     edges = list(edges)
     valid_keys = {"description", NETWORK, *((ORDER, "interface", "kind", "port") if own else ())}

@@ -54,9 +54,9 @@ def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Import
 
 
 def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
-    """Convert the graph's nodes and edges to vswitchctl's format in place.
+    """Convert the graph's nodes and edges to vswitchctl's format, modifying the graph in place.
 
-    Return whether any node was already in that format.
+    Return True if the input already contained a node in vswitchctl's format.
     """
     simplify_edges(graph, notes)
     native_nodes = {
@@ -74,10 +74,10 @@ def convert(graph: AttributedGraph, tenant: str, notes: Notes) -> bool:
 
 
 def _convert_graph_attributes(attributes: MarkedDict, own: bool, name: str, notes: Notes) -> MarkedDict:
-    """Convert the graph's attributes to the top-level keys of a topology.
+    """Convert graph-level attributes to the top-level keys of a topology file.
 
-    Normally, only the name and the description are kept. Pass `own=True` if the graph already uses
-    vswitchctl's format. Sections such as `networks` and `acls` are then kept too.
+    The name and the description are always converted. Sections such as `networks` and `acls` are converted
+    only if `own` is true, which means that the graph is in vswitchctl's format.
     """
     top_level_keys = MarkedDict(attributes.place)
     for key, value in attributes.items():

@@ -23,10 +23,10 @@ _SPEED_ATTRIBUTE: Final = "linkspeedraw"
 
 
 def weights(edges: Sequence[MarkedDict], notes: Notes) -> list[float]:
-    """Return the relative weight of each link.
+    """Return a weight for each link, from which the link's cost is calculated.
 
-    If the graph has no weight attributes, the weights are derived from the link speeds. That fallback needs a
-    speed on every link. Otherwise all links get the weight 1.
+    Use the graph's weight attributes if there are any. Otherwise, derive the weights from the link speeds if
+    every link has a speed. As a last resort, give every link the weight 1.
     """
     lowered = [{key.lower(): value for key, value in edge.items()} for edge in edges]
     for key in WEIGHT_ATTRIBUTES:
@@ -72,8 +72,8 @@ def scale_to_integer_costs(weights: Sequence[float], notes: Notes) -> list[int]:
     if high > MAX_LINK_COST:
         factor = MAX_LINK_COST / high
     else:
-        # Scale fractional weights up, so that rounding them to integers loses little precision.
-        # A smallest cost of 10 is enough to keep the rounding error below 5%.
+        # Multiply fractional weights by a power of ten before rounding them to integer costs.
+        # Stop scaling when the smallest weight reaches 10, which limits the rounding error to 5%.
         while (
             not _are_all_integers(weights, factor)
             and low * factor < 10

@@ -15,8 +15,10 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 def simplify_edges(graph: AttributedGraph, notes: Notes) -> None:
     """Simplify the graph so that every edge joins two different nodes.
 
-    An edge from a node to itself is dropped. An edge that joins more than two nodes is replaced with a
-    bridge. A box that groups nodes in the drawing becomes a node only if an edge ends at the box.
+    Self-loops are removed. An edge with more than two endpoints is replaced with a bridge.
+
+    A drawing may contain frames around groups of nodes. A frame becomes a node if an edge is attached to it,
+    and is ignored otherwise.
     """
     ends = {end for edge in graph.edges for end in (edge.source, edge.target)}
     ends.update(end for edge in graph.hyperedges for end, _ in edge.ends)
@@ -99,9 +101,9 @@ def insert_bridges_between_hosts(graph: AttributedGraph, labels: dict[str, str],
 
 
 def merge_parallel_links(graph: AttributedGraph, notes: Notes) -> None:
-    """Keep only the lowest-cost link between each pair of nodes, and convert the costs to integers.
+    """Remove parallel links except for the cheapest one, and convert the link costs to integers.
 
-    Links to different interfaces of an endpoint are not merged.
+    Two links are not parallel if they attach to different interfaces of a VM or namespace.
     """
     cheapest_edges: dict[object, Edge] = {}
     for edge in graph.edges:

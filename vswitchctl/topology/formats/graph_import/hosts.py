@@ -17,7 +17,7 @@ _HOST_ROLES: Final = frozenset(
     ("host", "end-host", "server", "client", "pc", "computer", "workstation", "laptop", "endpoint", "vm")
 )
 NETWORK: Final = "access network"
-"""The edge attribute that names the network of the end hosts on an imported link."""
+"""The name of an edge attribute. Its value is the network that hosts on the link should join."""
 
 _ENDPOINTS: Final = ("namespace", "tun", "vm")
 
@@ -73,8 +73,8 @@ def _lacks_interfaces(node: MarkedDict) -> bool:
 class _NetworkNames:
     """Chooses a network for each interface that a graph import creates.
 
-    An interface uses the network that its link names, if there is one. Otherwise a network name is generated.
-    Interfaces share a generated name if they have the same tenant and their bridges are connected.
+    If the interface's link specifies a network, that network is used. Otherwise, the class generates one
+    network per tenant for each group of connected bridges.
     """
 
     def __init__(self, graph: AttributedGraph) -> None:

@@ -14,11 +14,11 @@ from vswitchctl.topology.loading.marked_data import MarkedDict
 def rename_nodes(graph: AttributedGraph, labels: dict[str, str], own: set[str], notes: Notes) -> None:
     """Give each imported node a valid, unique name that is based on its label.
 
-    Labels that are already valid names are assigned first. The other labels are converted, and the original
-    label becomes the node's default description.
+    A label that is already a valid name is used unchanged, and wins any name conflict. If a label must be
+    altered, the original text becomes the node's default description.
 
-    `own` lists the nodes that already use vswitchctl's format. These nodes use their label only if they have
-    neither a 'name' attribute nor a manually chosen ID.
+    `own` lists the nodes that are already in vswitchctl's format. For these nodes, a 'name' attribute or a
+    manually chosen ID overrides the label.
     """
     names = DeviceNames()
     preferred_names = {

@@ -160,9 +160,9 @@ def _flatten_links(links: Any) -> Iterator[tuple[Any, Place]]:
 
 
 def _access_vlan(link: Any) -> Any:
-    """Return the `vlan.access` setting of a netlab link, or of an interface on that link.
+    """Return the access VLAN of a netlab link, which determines the network of the attached hosts.
 
-    The import puts the hosts on the link into a network for this VLAN.
+    The setting `vlan.access` can be on the link itself or on one of its interfaces.
     """
     ends = link.values() if isinstance(link, MarkedDict) else ()
     return next(filter(None, (get_dotted_key(part, "vlan.access") for part in (link, *ends))), None)

@@ -29,7 +29,7 @@ from vswitchctl.topology.loading.marked_data import (
 )
 
 _GML: Final = re.compile(r"(?:^|\s)graph\s*\[")
-"""Matches 'graph [' in a GML file. YAML and JSON do not match, because they have a colon after a key."""
+"""Detects a GML file by the text 'graph ['. In YAML or JSON, a colon would follow 'graph'."""
 
 _NON_FINITE_NUMBER: Final = re.compile(r'("(?:[^"\\]|\\.)*")|-?\b(?:NaN|Infinity)\b')
 """Matches NaN and Infinity, which Python writes although they are not valid JSON.
@@ -94,8 +94,8 @@ def _read_json_or_yaml_graph(
         text = _NON_FINITE_NUMBER.sub(lambda match: match.group(1) or "null", text)
     parsed = (read_json if is_json else read_yaml)(text, source.place.file)
     data: Any = parsed.data
-    # Report only syntax errors and duplicate keys, because the file comes from another program.
-    # The import reads ambiguous YAML values, such as an unquoted 'yes', as strings.
+    # Be lenient with imported files: report only syntax errors and duplicate keys.
+    # Ambiguous YAML values, such as an unquoted 'yes', are accepted as strings.
     source.findings += [
         finding for finding in parsed.findings if data is None or "appears twice" in finding.message
     ]
