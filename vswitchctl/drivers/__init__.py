@@ -3,7 +3,7 @@
 import os
 import warnings
 
-# `ovs.poller` imports eventlet (a dependency of os-ken) only to check whether it is in use.
-# Disabling eventlet's DNS resolver cuts the import time of eventlet from 300 ms to 20 ms.
+# Disable eventlet's DNS resolver, which cuts eventlet's import time from 300 ms to 20 ms.
+# eventlet is installed with os-ken, and `ovs.poller` imports it even though it is not used.
 os.environ.setdefault("EVENTLET_NO_GREENDNS", "yes")
 warnings.filterwarnings("ignore", r"\s*Eventlet is deprecated")

@@ -22,7 +22,7 @@ BOOT_UNIT: Final = "vswitchctl-host-network.service"
 
 
 class NicRecords:
-    """A directory with one text file for each NIC. The directory exists only while it has files."""
+    """A directory with one text file for each NIC. The directory is deleted when it becomes empty."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -50,7 +50,7 @@ class NicRecords:
 
 
 class BootRecords:
-    """The files that store across reboots which uplink NICs the host uses for its own traffic."""
+    """Files that record which uplink NICs carry the host's own traffic. They survive a reboot."""
 
     def __init__(self, state_dir: Path, run_dir: Path) -> None:
         self.shared = NicRecords(state_dir / "shared-nics")
@@ -58,9 +58,10 @@ class BootRecords:
         self._run_dir = run_dir
 
     def take_released(self) -> set[str]:
-        """Return the NICs that the boot script handed back to the host's network configuration.
+        """Return the NICs that vswitchctl's boot script has released for normal use by the host.
 
-        The script reports each NIC with a `released-NIC` file. This method deletes these files.
+        The script creates a marker file for each NIC, such as `released-eth0`. This method reads and deletes
+        the marker files.
         """
         markers = list(self._run_dir.glob("released-*"))
         for marker in markers:

@@ -82,7 +82,7 @@ class _Pinger:
         if repeat or self._searched_from != self._largest:
             self._searched_from = self._largest
             for size in self._sizes():
-                # Sending fails if the local device's MTU is too small, or if there is no route.
+                # Treat a ping as lost if it cannot be sent, for example because it exceeds the MTU.
                 with suppress(OSError):
                     self.socket.send(self._request(size))
 
@@ -96,8 +96,7 @@ class _Pinger:
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size
             return
-        # Try packets that are 1, 2, 4, 8, ...
-        # bytes larger than the largest successful ping.
+        # Increase the largest successful ping size by powers of two (1, 2, 4 and so on).
         # Each round of pings at least halves the range of possible path MTU values.
         steps = (self._size - self._largest - 1).bit_length()
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))
@@ -110,11 +109,11 @@ class _Pinger:
         is_raw = self.socket.type == socket.SOCK_RAW
         with suppress(OSError, struct.error):  # Ignore ICMP errors and truncated packets.
             data = self.socket.recv(128)
-            # A raw IPv4 socket also returns the IP header (raw(7)).
+            # Skip the IP header, which a raw IPv4 socket includes in the received data (raw(7)).
             offset = (data[0] & 0x0F) * 4 if is_raw and self._version == 4 else 0
             kind, _, _, identifier, size = _ICMP.unpack_from(data, offset)
-            # The ICMP identifier has to be checked only on a raw socket.
-            # On an ICMP echo socket, the kernel chooses the identifier and filters the replies.
+            # A raw socket also receives other programs' ping replies, so check the ICMP identifier.
+            # An unprivileged ping socket receives only the replies to its own requests.
             if kind == REPLY[self._version] and (identifier == self._identifier or not is_raw):
                 self._largest = max(self._largest, min(size, self._size))
 

@@ -1,6 +1,6 @@
-"""Find the physical NICs that serve both as a bridge's uplink and as the host's own connection.
+"""Find the physical uplink NICs that also carry the host's own traffic.
 
-The module reads sysfs instead of netlink, so that CLI commands start quickly.
+The module uses sysfs instead of netlink, so that CLI commands start quickly.
 """
 
 from __future__ import annotations

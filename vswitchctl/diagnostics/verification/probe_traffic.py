@@ -1,8 +1,9 @@
-"""Probe reachability by sending real ICMP, UDP and TCP packets between the endpoints of a topology.
+"""Test reachability by sending real ICMP, UDP and TCP packets between endpoints.
 
-Each endpoint listens on the tested ports and replies with its name. A ping counts only if the target also saw
-the request. The probe can therefore identify the replying endpoint even if endpoints share an address. Each
-socket is in its endpoint's namespace and is bound to the endpoint's device. One event loop serves all
+Endpoints may share an IP address, so the test must find out which endpoint replied. For TCP and UDP, each
+endpoint replies with its name. For a ping, each endpoint records the echo requests that it receives.
+
+Each socket is in its endpoint's namespace and is bound to the endpoint's device. One event loop serves all
 sockets.
 """
 
@@ -46,9 +47,10 @@ from vswitchctl.topology.queries.traffic_classes import (
 )
 
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
-"""These socket options allow binding to an address that is not usable yet (linux/in.h, linux/in6.h).
+"""These socket options let a socket bind to a newly added IP address immediately.
 
-A new IPv6 address is unusable for a few seconds.
+Without them, binding to a new IPv6 address fails for a few seconds. The values come from linux/in.h and
+linux/in6.h.
 """
 
 BACKLOG = 1024
@@ -60,7 +62,7 @@ _HEADER = struct.Struct("!4s8sI")
 _MAGIC = b"vswt"
 
 PROBE_PROTOCOLS = (ICMP, ICMPV6, TCP, UDP)
-"""The probe can send packets of these protocols."""
+"""The IP protocols that the reachability test supports."""
 
 
 class ProbeRequest(NamedTuple):
@@ -110,11 +112,13 @@ def probe_traffic(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = ARRIVAL_TIMEOUT,
 ) -> ProbeReplies:
-    """Send all probes concurrently, and return the replies.
+    """Send all probe packets concurrently, and return the replies.
 
-    The function waits for the replies in `wanted`, for at least `quiet` and at most `timeout` seconds.
-    `absent` lists the network namespaces on remote hosts. A remote target counts as reached if it replies to
-    a ping.
+    The function always listens for `quiet` seconds. If an expected reply (`wanted`) is still missing, it
+    waits for up to `timeout` seconds in total.
+
+    `absent` lists the network namespaces that are on other hosts. For these targets, a ping reply alone
+    proves reachability.
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """
@@ -309,7 +313,7 @@ class _Exchange:
                 if error.errno not in TRANSIENT_ERRORS:
                     raise
                 return
-            # The accepted socket stays open, because the client closes the connection.
+            # Leave the accepted socket open, and let the client close the TCP connection first.
             self._stack.enter_context(sock)
             with ignore_transient_errors():
                 sock.send(_HEADER.pack(_MAGIC, self._nonce, 0) + end.encode())
@@ -362,7 +366,8 @@ class _Exchange:
 class _SocketFactory:
     """A factory for the sockets of one endpoint.
 
-    The calling thread must be in the endpoint's namespace. Closing `stack` closes the sockets.
+    Use the factory only from a thread in the endpoint's network namespace. The sockets are closed when the
+    given ExitStack exits.
     """
 
     def __init__(self, end: str, interface: Interface, stack: ExitStack) -> None:
@@ -403,7 +408,7 @@ class _SocketFactory:
             sock.setblocking(False)
             if kind is socket.SOCK_STREAM:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                # Closing the socket sends a TCP reset, so that the port is free for the next run at once.
+                # Make close() send a TCP reset, so that the port can be reused immediately.
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             level, option = (
                 (socket.IPPROTO_IP, IP_FREEBIND) if version == 4 else (socket.IPPROTO_IPV6, IPV6_FREEBIND)

@@ -1,4 +1,4 @@
-"""Verify the expected reachability matrix against the installed flows, by batches of `ofproto/trace`."""
+"""Check that the installed flows allow and block the expected traffic, using `ofproto/trace`."""
 
 from __future__ import annotations
 
@@ -80,8 +80,8 @@ MAX_OUTSIDE_PATHS = 500
 class _TraceOutcome(NamedTuple):
     """The result of tracing a test packet.
 
-    `delivered` is true if the OpenFlow tables let the packet and its reply pass. `said` is the explanation.
-    Faults such as a failed link are recorded separately, in `loss`.
+    The field `delivered` is true if the flows forward both the packet and its reply. The field `said`
+    explains that result. The field `loss` describes any fault outside the flows, such as a failed link.
     """
 
     delivered: bool
@@ -146,7 +146,7 @@ class VerifyService:
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, matrix, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
-        # Port mirrors count as gaps in tenant isolation, because they copy packets regardless of the flows.
+        # Count each port mirror as a possible leak, because mirrored packets bypass the flows.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         blocked = proof.blocked.views()
         view = VerifyView(
@@ -171,9 +171,9 @@ class VerifyService:
 
 
 class _Proof:
-    """One run of a verification.
+    """One run of the `verify` command.
 
-    Every packet is traced to the end of its path, and is also checked for a breach of tenant isolation.
+    The run traces each test packet, and checks that the packet does not leak to another tenant.
     """
 
     def __init__(self, hosts: Hosts, switches: Switches, stored: Stored, implied: ExpectedMatrix) -> None:
@@ -214,7 +214,7 @@ class _Proof:
         self.differences.sort(key=lambda difference: (difference.source, difference.to, difference.traffic))
 
     def _ways(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
-        """Return the inbound and outbound NAT tests for the given endpoints, up to a fixed limit."""
+        """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
         nat_paths = find_nat_paths(self._stored.topology)
         self.outside = [path for path in nat_paths if path.end in (targets if path.incoming else sources)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
@@ -323,9 +323,10 @@ class _Proof:
     def _counted(
         self, source: str, following: TraceGenerator[bool], questions: int = 1
     ) -> TraceGenerator[bool]:
-        """Run a trace, and count it as incomplete if it is too long or meets an unavailable host.
+        """Run a packet trace, and record whether the trace was incomplete.
 
-        An incomplete trace leaves tenant isolation unproven, because the packet might reach any tenant.
+        A trace is incomplete if its path is too long or leads to an unavailable host. The packet's
+        destination is then unknown, so tenant isolation cannot be confirmed.
         """
         try:
             return (yield from following)
@@ -397,7 +398,7 @@ class _Proof:
         version = 6 if any(name.startswith("ipv6") for name in packet.fields) else 4
         gateway = self._matrix.by_gateway(to.end, source.end, version)
         mac = to.topology.gateway_mac(to.network) if gateway else source.mac
-        if forth.walk.translations:  # After NAT, the reply goes to the sender's translated address.
+        if forth.walk.translations:  # If NAT changed the request, reply to the translated address.
             packet = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
             mac = reply_destination_mac(to, packet.fields["nw_src"], source, packet)
         reply = yield from self._trace_direction(to, source, packet.turned(to, mac), forth.walk)
@@ -412,7 +413,7 @@ class _Proof:
         )
         if decision.verdict == "elsewhere":
             _reject_moved_virtual_ip(to, packet, walk)
-        # The path must carry the largest packet that both endpoints accept.
+        # Check the path against the smaller of the two endpoints' MTUs.
         losses = Losses(self._hosts, source, walk, min(self._mtu(source), self._mtu(to)), packet.ip_version)
         return _TraceOutcome(
             decision.verdict == "delivered", decision, walk, packet, losses.before_end(to.via or to.end)
@@ -421,17 +422,19 @@ class _Proof:
     def _follow(
         self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
     ) -> TraceGenerator[Walk]:
-        """Trace every branch of a packet's path to its end.
+        """Trace a packet, and all copies that the switches make of it, through the network.
 
-        If the packet is a reply, `request` is the path of the request. Raise HostUnavailable if a branch
-        leads to a host that cannot be queried, and TraceCutOff if a branch does not end.
+        To trace a reply, pass the trace of the original packet in `request`.
+
+        Raise HostUnavailable if a host on the path cannot be queried, and TraceCutOff if the path is too
+        long.
         """
         host_errors: list[HostUnavailable] = []
 
         def cross(node: str) -> HostNames:
             try:
                 return self._switches.cross(node)
-            # Keep tracing the remaining copies of the packet, because they may reveal a leak between tenants.
+            # Postpone the error, because other copies of the packet must still be checked for leaks.
             except HostUnavailable as error:
                 host_errors.append(error)
                 return self._switches.names
@@ -452,7 +455,7 @@ class _Proof:
             self.isolation.note(source.end, to, packet, walk)
         if walk.is_cut_off:
             raise TraceCutOff
-        # If the packet was delivered through NAT, an unreachable standby gateway host is not an error.
+        # Ignore an unavailable host, such as a standby gateway, if NAT still delivered the packet.
         if host_errors and not (walk.translations and walk.reached.keys() == {to}):
             raise host_errors[0]
         return walk
@@ -508,9 +511,9 @@ def _pair_of(way: NatPath) -> tuple[str, str]:
 
 
 def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None:
-    """Raise UserError if a test packet for a virtual IP went to another holder of that address.
+    """Raise UserError if the target's virtual IP has moved to a different endpoint.
 
-    The intended endpoint cannot be tested, because it does not currently have the virtual IP.
+    The test packet then arrives at that other endpoint, so the target cannot be tested.
     """
     address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
     holders = possible_holders(to.topology, to.network, address) if address else ()
@@ -522,5 +525,5 @@ def _reject_moved_virtual_ip(to: Sender, packet: SentPacket, walk: Walk) -> None
 
 
 def _empty_conntrack_dump(*_: str) -> str:
-    """Return an empty conntrack dump, so that every traced packet opens a new connection."""
+    """Return an empty conntrack table, so that a trace treats each packet as a new connection."""
     return ""

@@ -39,8 +39,8 @@ def site_protections(
 ) -> SiteProtections:
     """Collect the status of safeguards, such as packet filters, from all hosts of a topology.
 
-    `local` has the results of this host. The hosts in `silent` are skipped, because they have already failed
-    to reply.
+    The caller passes this host's status in `local`. The argument `silent` lists the hosts that are known to
+    be unreachable, which are not queried.
     """
     name = stored.topology.name
     views = [view.model_copy(update={"host": host}) for view in local if view.topology == name]
@@ -56,7 +56,7 @@ def site_protections(
     for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # The request can fail if the host runs an older release.
+        except VswitchctlError as error:  # A host with an older vswitchctl may reject the request.
             reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(

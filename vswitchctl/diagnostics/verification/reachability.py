@@ -16,7 +16,10 @@ Family = Literal[4, 6]
 
 @dataclass(frozen=True, slots=True)
 class Observations:
-    """The result of an Ethernet probe. `heard` has the sender and the receiver of each received frame."""
+    """The result of sending Ethernet test frames between endpoints.
+
+    The field `heard` holds a (sender, receiver) pair for each frame that arrived.
+    """
 
     heard: frozenset[Pair]
 

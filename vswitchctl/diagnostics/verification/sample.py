@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.verification.endpoints import PlacedEndpoint
 from vswitchctl.diagnostics.verification.expected_matrix import ExpectedMatrix, Verdict, Why
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
-"""A packet is not traced if its sender lacks the address, route or next hop to send it."""
+"""The reasons to skip a test packet: its sender has no suitable address, route or next hop."""
 
 
 class SampledPacket(NamedTuple):
@@ -42,8 +42,8 @@ def choose_sample(
 ) -> Sample:
     """Choose at most `limit` test packets to trace. The choice is deterministic.
 
-    If a complete test exceeds the limit, only representatives of similar endpoints are tested. If that test
-    is still too large, every n-th packet is chosen.
+    If there are too many packets, similar endpoints are grouped, and only a sample of each group is tested.
+    If there are still too many packets, every n-th packet is chosen.
     """
     total = _count_packets(implied, sources, targets)
     if total <= limit:
@@ -119,10 +119,10 @@ def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> 
 def _representatives(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield representative (source, target) pairs, so that not every pair has to be traced.
+    """Yield a sample of (source, target) endpoint pairs to trace.
 
-    Endpoints with the same routing, ACLs and switch form a group. One pair is chosen from each source group
-    to each target group.
+    Endpoints with the same routing, ACLs and switch form a group. The sample has one endpoint pair for each
+    pair of groups.
     """
     targets_by_bridge = group_by_policy_and_bridge(implied, targets)
     for group in group_by_policy_and_bridge(implied, sources):

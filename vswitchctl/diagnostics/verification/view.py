@@ -33,9 +33,10 @@ class UnmetExpectation(NamedTuple):
 def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
     """Yield the endpoint pairs whose reachability contradicts the topology file's `expect` section.
 
-    Two endpoints in the same `reachable` group must be able to communicate in every IP version that both
-    have. Without a common IP version, they must be able to exchange Ethernet frames. All remaining pairs must
-    be isolated, except for access through NAT to an external network.
+    The section lists groups of endpoints that must reach each other. Two members of a group are checked in
+    each IP version that they share. If they share none, they are checked with Ethernet frames.
+
+    All other pairs must be isolated. Traffic through NAT to an external network is not checked.
     """
     expect = implied.topology.expect
     if expect is None:
@@ -44,7 +45,7 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
     verdicts: dict[tuple[int, int], tuple[int | None, int | None]] = {}
     for a, b in implied.pairs():
         if implied.leaves(a, b):
-            continue  # The file's `expect` section does not cover one-way access through NAT.
+            continue  # Skip outbound NAT, which the topology file's `expect` section does not cover.
         classes = implied.class_of[a], implied.class_of[b]
         if classes not in verdicts:
             verdicts[classes] = _find_blocked_and_allowed(implied, implied.verdicts(a, b))
@@ -57,10 +58,10 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
 def _find_blocked_and_allowed(
     implied: ExpectedMatrix, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
-    """Find one blocked and one allowed kind of traffic between two endpoints.
+    """Find an example of blocked traffic and an example of allowed traffic between two endpoints.
 
-    Return (blocked, allowed). Each value is an index into `verdicts`, or None. Partial filtering does not
-    count as blocked: for example, all IPv4 traffic must fail.
+    Return both examples as indexes into `verdicts`, with None for a missing example. Traffic counts as
+    blocked only if its whole protocol family, such as IPv4, is blocked.
     """
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
@@ -68,7 +69,7 @@ def _find_blocked_and_allowed(
         if verdict.why is not Why.ADDRESS:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
-        versions.pop(0, None)  # Ignore non-IP frames if both endpoints have IPv4 or both have IPv6.
+        versions.pop(0, None)  # Ignore non-IP traffic if the endpoints share an IP version.
     for numbers in versions.values():
         if not any(verdicts[number].reaches for number in numbers):
             return numbers[0], reached
@@ -79,7 +80,10 @@ UNCONNECTED_REASONS = frozenset({Why.TENANT, Why.ADDRESS})
 
 
 def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
-    """Return the 'file:line' of a rule, or else of the object (such as an ACL) that contains it."""
+    """Return the 'file:line' at which a rule is defined.
+
+    If the rule's line is unknown, return the line of its parent object, such as the ACL.
+    """
     return stored.sources.get(f"{entity}/{rule}") or stored.sources.get(entity)
 
 
@@ -88,8 +92,8 @@ def matrix_views(
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
     """Build the reachability table for an API response.
 
-    The rows and columns are groups of endpoints. Each cell says which kinds of traffic pass. There are no
-    cells between tenants that no router connects.
+    The rows and columns are groups of endpoints. Each cell lists the allowed kinds of traffic. Cells for two
+    different tenants are included only if a router connects the tenants.
     """
     shown = {*sources, *targets}
     members = [

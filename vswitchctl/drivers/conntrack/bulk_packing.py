@@ -1,7 +1,7 @@
-"""Prepare conntrack entries for bulk encoding with `struct`.
+"""Prepare many conntrack entries for encoding with the `struct` module.
 
-Entries are grouped by the binary format of their messages. Within a group, the values of each field, such as
-the source port, are collected in one list, called a column.
+Entries with the same binary format are grouped into a table. The table is stored by column. For example, one
+list holds the source ports of all entries.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ UNSUPPORTED_PROTOCOL = "because connections with the protocol {} cannot be trans
 
 
 class Shape(NamedTuple):
-    """A key for grouping the conntrack entries that are encoded in the same binary format.
+    """The properties of a conntrack entry that determine its binary format.
 
-    `nat` specifies whether NAT rewrites the source, the destination or both.
+    The field `nat` says whether NAT rewrites the source, the destination or both.
     """
 
     protocol: str
@@ -44,8 +44,10 @@ def group_by_shape(
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
     """Group connections by binary format, so that each group can be encoded in bulk.
 
-    Return the groups, and the number of skipped connections for each reason. `untold` is an optional filter
-    that returns a reason to skip a connection, or '' to keep it.
+    Return the groups and a count of the skipped connections by reason.
+
+    The optional callback `untold` receives each connection. If it returns a non-empty reason, the connection
+    is skipped.
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:

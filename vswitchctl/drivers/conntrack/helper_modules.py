@@ -38,8 +38,8 @@ def _is_loadable(module: str, root: Path) -> bool:
         command = [(sysctls / "modprobe").read_text().strip(), "--use-blacklist", "--show-depends", module]
         plan = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_TIMEOUT, check=True)
     except (OSError, subprocess.SubprocessError):
-        return False  # If the modprobe check fails, `vswitchctl doctor` reports the module as missing.
-    # modprobe prints nothing for a blacklisted module.
-    # modprobe prints an 'install' line if it would run a command, such as /bin/false, instead of loading.
+        return False  # Treat the kernel module as missing if modprobe fails.
+    # A blacklisted kernel module cannot be loaded, and modprobe prints nothing for it.
+    # An 'install' line means that modprobe would run a custom command and not load the module.
     steps = plan.stdout.splitlines()
     return bool(steps) and steps[-1].startswith("builtin" if is_locked else ("builtin", "insmod"))

@@ -56,11 +56,11 @@ Except for UDP, the values are the kernel's defaults (nf_conntrack-sysctl).
 """
 
 LIBERAL_TCP_FLAGS = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
-"""These flags turn off TCP window checks for a connection whose handshake the kernel did not see.
+"""These flags turn off conntrack's TCP window checks for a connection copied from another host.
 
-The window scale of such a connection is unknown. Without the flags, packets beyond the unscaled window would
-be invalid. The kernel sets the same flags for both directions when it picks up a connection in mid-stream
-(tcp_new in net/netfilter/nf_conntrack_proto_tcp.c).
+The kernel missed the handshake, so it does not know the window scale and would reject valid packets. The
+kernel uses the same flags whenever it starts to track an already open connection (tcp_new in
+net/netfilter/nf_conntrack_proto_tcp.c).
 """
 
 
@@ -125,7 +125,7 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
     if shape.protocol == "tcp":
         flags = bytes(
             [LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS]
-        )  # The flags appear twice, as the value and the mask of struct nf_ct_tcp_flags.
+        )  # struct nf_ct_tcp_flags has a value and a mask, which both get the same flags.
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),

@@ -1,14 +1,14 @@
 """Create entries in the userspace conntrack of Open vSwitch with OpenFlow packet-out messages.
 
-Open vSwitch has no command that creates an entry. Instead, a packet-out commits a dummy packet to conntrack.
-Open vSwitch does not report a failed commit, so the caller must read the conntrack zone afterwards.
+Open vSwitch has no command that creates an entry, so this module sends a dummy packet through conntrack.
+Failures are not reported. The caller must read the conntrack zone to check the result.
 
-A dummy packet lacks the real TCP sequence numbers. A TCP entry is therefore only a marked placeholder, with
-its direction reversed. When a real packet arrives, the flows in `openflow_apps/conntrack/` replace the
-placeholder.
+A dummy TCP packet has the wrong sequence numbers, so its entry is only a placeholder. The placeholder has a
+special ct_mark, and its source and destination are swapped. When a real packet arrives, the flows in
+`openflow_apps/conntrack/` replace the placeholder with a normal entry.
 
-NAT entries need no placeholder. A NAT zone denies no packets, and translation works with any sequence number
-(process_one in lib/conntrack.c).
+NAT entries are created as normal entries. Wrong sequence numbers are harmless there, because NAT zones
+translate packets without filtering them (process_one in lib/conntrack.c).
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ BOTH_NAT = "because the connection uses both source NAT and destination NAT"
 class Packets(NamedTuple):
     """A batch of OpenFlow packet-out messages that all have the same binary format.
 
-    Each item of `bodies` has the encoded actions, followed by a frame. `actions` is the length of the encoded
-    actions in bytes.
+    Each message body consists of OpenFlow actions and an Ethernet frame. The field `actions` says how many
+    bytes the actions occupy.
     """
 
     actions: int
@@ -87,15 +87,17 @@ def _needs_renewal(shape: Shape) -> bool:
 def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
     """Build the template of an OpenFlow packet-out that creates an established conntrack entry.
 
-    The actions imitate a handshake by passing a dummy frame through conntrack in both directions. Return
-    (length of the actions, template). The result is cached to shorten the downtime of a migrating VM.
+    The packet-out imitates a handshake by sending a dummy frame through conntrack in both directions.
+
+    Return the size of the OpenFlow actions in bytes, and the template. Templates are cached, because they are
+    needed while a migrating VM is paused.
     """
     mark_actions = [
         set_field(f.CT_MARK, Var("mark")),
         *([set_field(f.CT_LABEL, Var("labels"))] * shape.labelled),
     ]
     commit_action = ct(zone, commit=True, force=True, execute=[*_nat(shape), *mark_actions])
-    # Commit a clone of the packet if NAT is used, so that the later actions see unchanged headers.
+    # Apply NAT to a copy of the packet, because the following actions need the original headers.
     actions = [clone(commit_action) if shape.nat else commit_action, *_set_tuple(shape, "second"), ct(zone)]
     if shape.protocol == "tcp":
         actions += [*_set_tuple(shape, "first"), ct(zone)]
@@ -126,9 +128,9 @@ def _set_tuple(shape: Shape, name: str) -> Iterator[Action]:
 
 
 _TCP = pack(">IIBBH", 1 << 20, 1 << 20, 5 << 4, 16, 0xFFFF)
-"""The constant middle of a dummy packet's TCP header (RFC 9293 section 3.1).
+"""The TCP header fields that are the same in every dummy packet (RFC 9293 section 3.1).
 
-It holds arbitrary sequence numbers, the header length, the ACK flag and the largest window size.
+The fields are the sequence numbers (arbitrary), the header length, the ACK flag and the window size.
 """
 
 _FIXED_HEADER_FIELDS = {"tcp": _TCP, "udp": pack(">H", 8), "icmp": b"", "icmpv6": b""}
@@ -172,7 +174,8 @@ def _ipv4_header_start(shape: Shape) -> bytes:
 def _checksums(shape: Shape, columns: Columns) -> Columns:
     """Compute the transport checksum and, for IPv4, the header checksum of each frame (RFC 1071).
 
-    The ones' complement sum of 16-bit words equals the data, read as one integer, modulo 65535.
+    The code treats the data as one large integer and takes it modulo 65535. This shortcut is equivalent to
+    the usual ones' complement sum.
     """
     address_sums = [
         sum(pair) for pair in zip(columns["first_source"], columns["first_destination"], strict=True)

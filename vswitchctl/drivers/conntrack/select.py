@@ -1,8 +1,9 @@
 """Select the conntrack entries that a live migration copies to the destination host.
 
 The entries are first copied while the VM still runs. During the VM's downtime, only the changes are copied.
-The conntrack dumps omit counters and timeouts, so comparing their lines reveals the changes cheaply. Only the
-destination host parses the lines.
+
+The source host finds the changes by comparing two conntrack dumps as text, without parsing them. A text
+comparison is enough, because the dumps contain no counters or timeouts.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from vswitchctl.model.state.conntrack import ASKED, CARRIED, RENEWED, Connection
 from vswitchctl.pipeline.conntrack_text import parse_connection
 
 _CLOSED_STATES = frozenset({"CLOSED", "LAST_ACK", "FIN_WAIT_2", "TIME_WAIT"})
-"""In these TCP states, a peer neither sends nor expects any more data (ct_dpif_tcp_state)."""
+"""The TCP states that count as closed. The names come from Open vSwitch's ct_dpif_tcp_state."""
 
 REFRESH_INTERVAL = 10.0
 """UDP and ICMP conntrack entries from another host are refreshed after this many seconds.
@@ -71,8 +72,9 @@ class TransferredConnections(NamedTuple):
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:
     """Parse a conntrack dump, and return the open connections to copy to another host.
 
-    For an incremental update, pass the added lines in `lines` and the removed lines in `gone`. A connection
-    is not copied again just because its TCP state has changed. Raises ValueError if a line is invalid.
+    The input can also be the difference between two dumps: `lines` holds the added lines, and `gone` the
+    removed lines. A change from one open TCP state to another is ignored. Raises ValueError if a line is
+    invalid.
     """
     (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
     previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
@@ -107,8 +109,8 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
-            # An earlier migration may have stored the entry in reverse, so restore its real direction.
-            # Swapping the tuples here avoids the extra copy that `Connection.opened` would make.
+            # If an earlier migration swapped the entry's original and reply tuples, swap them back.
+            # `Connection.opened` is not used here, because it would create an extra object.
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
@@ -128,10 +130,9 @@ def find_missing_connections(wanted: Iterable[Connection], lines: Iterable[str])
 
 
 def count_unrenewed(lines: Iterable[str]) -> int:
-    """Count the conntrack entries that still need special handling after a VM migration.
+    """Count the migrated connections that still depend on temporary OpenFlow flows.
 
-    Temporary OpenFlow flows keep these connections working (see
-    `openflow_apps/conntrack/transferred_connections.py`).
+    See `openflow_apps/conntrack/transferred_connections.py` for these flows.
     """
     return sum(bool(parse_connection(line).mark & (CARRIED | RENEWED)) for line in lines)
 

@@ -37,7 +37,7 @@ class ZoneLimits:
             return 0
 
     def total(self) -> int:
-        """Return the number of connections in all zones. Only the userspace datapath has this command."""
+        """Return the total number of conntrack entries. This works only on the userspace datapath."""
         return int(self._appctl("dpctl/ct-get-nconns", self._datapath))
 
     def read(self) -> dict[int, ZoneCount]:

@@ -12,9 +12,10 @@ from vswitchctl.drivers.dnsmasq.namespace_netlink import with_iproute_in
 
 
 def prepare_for_changed_addresses(namespace: str) -> None:
-    """Let the DHCP service reach its clients after reservations or subnets have changed.
+    """Prepare dnsmasq's network namespace for changed DHCP reservations or subnets.
 
-    The function turns off reverse path filtering and flushes the neighbour cache. Raises OSError.
+    Turn off reverse path filtering and flush the neighbour cache, so that dnsmasq can still talk to its
+    clients. Raises OSError.
     """
 
     def prepare(iproute: IPRoute) -> None:
@@ -32,15 +33,15 @@ def _forget_neighbours(iproute: IPRoute) -> None:
         try:
             iproute.neigh("del", family=entry["family"], ifindex=entry["ifindex"], dst=entry.get("NDA_DST"))
         except NetlinkError as error:
-            if error.code != errno.ENOENT:  # ENOENT means that the entry has expired in the meantime.
+            if error.code != errno.ENOENT:  # Ignore a neighbour entry that has already expired.
                 raise
 
 
 def _accept_former_subnets() -> None:
-    """Turn off reverse path filtering in the calling thread's namespace.
+    """Turn off reverse path filtering, which the current namespace may have inherited from the host.
 
-    A new namespace inherits this setting from the host. The namespace has no route to a deleted subnet, so
-    the filter would drop a DHCP renewal from a client that still has an address in that subnet.
+    After a subnet is deleted, clients still send DHCP renewals from their old addresses. There is no route
+    back to these addresses, so reverse path filtering would drop the renewals.
     """
     for setting in Path("/proc/sys/net/ipv4/conf").glob("*/rp_filter"):
         setting.write_text("0")

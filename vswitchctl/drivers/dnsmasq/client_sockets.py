@@ -43,7 +43,7 @@ _ETH_P_ALL, _SO_ATTACH_FILTER = 3, 26
 
 
 def checksum(data: bytes) -> bytes:
-    """Return the Internet checksum (RFC 1071). The result is never 0, which UDP reserves."""
+    """Return the Internet checksum (RFC 1071). It is never 0, because 0 means "no checksum" in UDP."""
     return (0xFFFF - int.from_bytes(data + bytes(len(data) % 2)) % 0xFFFF).to_bytes(2)
 
 
@@ -54,9 +54,10 @@ class ClientSockets:
     """
 
     def __init__(self, selection: Sequence[Line]) -> None:
-        """Open the packet sockets.
+        """Open the packet sockets for DHCP requests and replies.
 
-        `selection` is a BPF program that jumps to the label "drop" for unwanted frames.
+        The argument `selection` holds BPF instructions that filter incoming frames. To reject a frame, they
+        must jump to the label "drop".
         """
         self._selection = selection
         self._requests = socket.socket(

@@ -1,11 +1,12 @@
 """Rewrite DHCPv6 messages (RFC 8415), so that a lease depends only on the client's MAC address.
 
-dnsmasq alone cannot do this, because it identifies a lease by DUID and IAID. It also accepts any address of
-the subnet in a Rebind or Confirm message (dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and
+dnsmasq identifies leases by DUID and IAID instead of by MAC address. It also lets a client claim any address
+of the subnet with a Rebind or Confirm message (dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and
 DHCP6CONFIRM).
 
-This module therefore turns each address request into a Solicit, for which dnsmasq creates no lease. The reply
-to the client combines its reserved addresses with the lifetimes and options from dnsmasq.
+To keep dnsmasq from creating leases, this module converts each address request to a Solicit message. The
+module then builds the reply itself. The addresses come from the client's reservation, and the lifetimes and
+options come from dnsmasq.
 
 The functions do no I/O, and raise struct.error if a message is malformed.
 """
@@ -113,9 +114,9 @@ def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
 def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes | None:
     """Return the reply to the client, or None if dnsmasq has not yet loaded the client's reservation."""
     requested = dict(request.options)
-    # Reply with the server ID that the client requested, even if the ID belongs to another server.
-    # Echoing the server ID lets a client that has changed networks get a new address without a Rebind.
-    # Replying under another server's ID is safe, because only this server receives the client's messages.
+    # Copy the server ID from the request to the reply, even if the ID belongs to another server.
+    # A client that has changed networks still sends its old server's ID until it rebinds.
+    # No other DHCPv6 server receives the client's messages, so replies cannot conflict.
     identifiers = dict(offer) | requested
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
@@ -183,8 +184,8 @@ def _answer_associations(
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
     """Choose which of a client's reserved IPv6 addresses to lease.
 
-    In each subnet, the addresses that the client requested are preferred. The default is the last reserved
-    address.
+    The client gets the reserved addresses that it requested. If it requested none of them in a subnet, it
+    gets its last reserved address in that subnet.
     """
     for addresses in reserved:
         yield from [address for address in addresses if address in named] or addresses[-1:]

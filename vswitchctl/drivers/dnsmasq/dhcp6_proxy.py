@@ -65,7 +65,7 @@ class Dhcp6Proxy:
         self._next_warning = 0.0
 
     async def run(self) -> None:
-        """Serve the clients until the task is cancelled."""
+        """Forward the clients' DHCPv6 messages to dnsmasq until the task is cancelled."""
         try:
             while True:
                 try:
@@ -145,11 +145,11 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 def _open_relay_socket(namespace: str) -> socket.socket:
     """Open the socket that relays DHCPv6 messages to dnsmasq.
 
-    The socket is in the network namespace of dnsmasq, and its multicasts stay there.
+    Multicast packets from the socket never leave dnsmasq's network namespace.
 
-    dnsmasq listens on UDP port 547 and also replies to that port, so both programs must bind it. The dnsmasq
-    option `bind-dynamic` allows this (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). Linux delivers the replies to
-    this socket, because it is bound to the specific link-local address.
+    The socket must share UDP port 547 with dnsmasq, because dnsmasq sends its replies to that port. The
+    dnsmasq option `bind-dynamic` allows the port to be shared (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). The
+    socket binds to the link-local address, so that Linux delivers the replies to it and not back to dnsmasq.
     """
     enter(namespace)
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:

@@ -23,7 +23,7 @@ Queries that dnsmasq answers from its cache do not count.
 """
 
 MAX_QUERY_BURST: Final = 1000
-"""A network that has been quiet may send this many queries at once."""
+"""The burst size of the DNS rate limit: a network may send this many queries at once."""
 
 WARNING_INTERVAL: Final = 60.0
 """The minimum number of seconds between two warnings that a network exceeds its DNS rate limit."""
@@ -66,7 +66,11 @@ def has_records(reply: bytes) -> bool:
 
 
 def is_failure(reply: bytes) -> bool:
-    """Check whether a reply is an error, or an empty reply from a server that does not offer recursion."""
+    """Check whether a DNS reply shows that the server failed to resolve the query.
+
+    Every error except NXDOMAIN is a failure. An empty reply is a failure if the server is neither
+    authoritative nor recursive.
+    """
     flags: int = _HEADER.unpack_from(reply)[1]
     if flags & _CODE == NOERROR:
         return not (has_records(reply) or flags & (_AUTHORITATIVE | _RECURSION_AVAILABLE))
@@ -86,7 +90,7 @@ def refusal_code(request: bytes) -> int | None:
         return REFUSED
     rest = request[_HEADER.size + len(question) :]
     if answers or authorities or additionals != bool(rest) or (rest and not _is_edns_record(rest)):
-        # EDNS is the only extra record allowed, so queries signed with TSIG or SIG(0) are refused.
+        # Refuse a DNS query that contains any record other than EDNS, such as a TSIG signature.
         return REFUSED
     return None
 
@@ -123,7 +127,7 @@ class QueryLimit:
         self._next_warning = self._filled_at
 
     def allows_query(self) -> bool:
-        """Count a query, and check whether it is within the limit."""
+        """Count a DNS query against the network's rate limit, and return whether it is allowed."""
         now = self._clock()
         self._tokens = min(MAX_QUERY_BURST, self._tokens + (now - self._filled_at) * MAX_QUERY_RATE)
         self._filled_at = now

@@ -126,7 +126,7 @@ class Relay(asyncio.DatagramProtocol):
                 while is_request(request := await read_message(reader)):
                     write_message(writer, self._refusal(request) or await self._ask_by_tcp(request))
                     await asyncio.wait_for(writer.drain(), TCP_TIMEOUT)
-            except (OSError, EOFError):  # dnsmasq has closed the connection, or the connection is idle.
+            except (OSError, EOFError):  # Stop if dnsmasq disconnects or the connection times out.
                 return
 
     async def _ask_by_tcp(self, query: bytes) -> bytes:

@@ -21,7 +21,7 @@ HEAD_START: Final = 1.0
 """A resolver has this many seconds to reply before the next resolver also gets the query."""
 
 SHORT_HEAD_START: Final = 0.1
-"""If a resolver was recently slow, the next resolver gets the query after only this many seconds."""
+"""The seconds to wait for a DNS resolver that is known to be slow before trying the next one."""
 
 RESOLVER_TIMEOUT: Final = 5.0
 """A resolver counts as unresponsive if it has not replied after this many seconds.
@@ -56,9 +56,10 @@ class _Resolver:
 
     @property
     def timeout(self) -> float:
-        """Return how many seconds to wait for this resolver before giving up on its reply.
+        """Return the timeout in seconds for this DNS resolver's reply.
 
-        After that time, a negative reply from a fallback resolver is accepted.
+        If a fallback resolver replies with NXDOMAIN or no records, the relay still waits this long for a
+        better reply.
         """
         return SHORT_HEAD_START if time.monotonic() < self.silent_until else RESOLVER_TIMEOUT
 
@@ -136,10 +137,9 @@ class _Race:
     async def wait(
         self, attempt: asyncio.Future[bytes | None], seconds: float | None, unless: Callable[[bytes], bool]
     ) -> None:
-        """Wait until one DNS resolver has replied or failed, or until the timeout expires.
+        """Wait until the given DNS query has finished, or until the timeout expires.
 
-        An acceptable reply from a different resolver also ends the wait. The callback `unless` decides
-        whether a reply is acceptable.
+        Stop waiting early if any resolver sends a reply for which `unless(reply)` is true.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -152,9 +152,10 @@ class _Race:
         return any(map(condition, self._replies()))
 
     def best_reply(self) -> bytes | None:
-        """Return the first reply in resolver order that is not a failure.
+        """Return the best DNS reply so far, or None if no resolver has replied.
 
-        If all replies are failures, return the first failure. Return None if no resolver has replied.
+        A usable reply is preferred to a failure. Among equally good replies, the resolver that is listed
+        first wins.
         """
         return min(self._replies(), key=is_failure, default=None)
 

@@ -1,4 +1,4 @@
-"""Sends one DNS query to one resolver, over UDP or TCP."""
+"""Send a DNS query to a resolver over UDP or TCP."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Brings the DHCP and DNS services of this host to their desired state."""
+"""Start, update and stop the dnsmasq processes that provide DHCP and DNS on this host."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ class ServiceDriver:
     def __init__(self, directory: Path = DIRECTORY, keeper_ended: Callable[[], None] = lambda: None) -> None:
         """Create the driver, and find the existing dnsmasq instances.
 
-        A separate process supervises dnsmasq. If that process exits, a background thread runs the callback
-        `keeper_ended`. The next call of `bring()` restarts the process.
+        The callback `keeper_ended` runs in a background thread if the dnsmasq supervisor process exits. Call
+        the method `bring()` to restart the supervisor.
         """
         self._directory = directory
         self._keeper_ended = keeper_ended
@@ -90,16 +90,16 @@ class ServiceDriver:
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
-            # Keep the directory locked, so that the dnsmasq supervisor is not killed while starting dnsmasq.
+            # Hold the lock, to avoid killing an old supervisor process while it starts dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services
         return failures
 
     def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
-        """Secure a network namespace with a packet filter and blackhole rules, then update its dnsmasq.
+        """Add the packet filter and blackhole rules to a namespace, and then update its dnsmasq.
 
-        Each namespace is secured only once, because the dnsmasq supervisor process repairs any later damage.
-        dnsmasq is updated even if securing the namespace fails.
+        The filter and the rules are added only once. Afterwards, the dnsmasq supervisor process keeps them in
+        place. dnsmasq is updated even if they cannot be added.
         """
         try:
             if namespace not in self._protected:

@@ -58,11 +58,11 @@ RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 """A running dnsmasq reloads these files when it receives SIGHUP (see NOTES in dnsmasq(8))."""
 
 LOADED: Final = "loaded"
-"""The name of a marker file that confirms that dnsmasq has loaded its current configuration.
+"""The name of a marker file, which shows that dnsmasq has loaded its current configuration.
 
-The file contains the PID of dnsmasq. It is deleted before each configuration change, and written again
-afterwards. If the file is missing, for example after a daemon crash, dnsmasq may have stale leases and is
-restarted.
+The daemon deletes the file before a configuration change, and writes dnsmasq's PID to it afterwards. A
+missing file therefore indicates an interrupted change. The daemon then restarts dnsmasq to clear any stale
+leases.
 """
 
 _IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
@@ -113,7 +113,7 @@ class Instance:
                 return str(error)
             return "dnsmasq is not running"
         with suppress(FileNotFoundError, ProcessLookupError):
-            # The process state follows the command name, which is in parentheses (proc(5)).
+            # In /proc/PID/stat, the process state is the first field after the last ')' (proc(5)).
             state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
             if state == "T":
                 return "dnsmasq was stopped by a signal"
@@ -248,7 +248,7 @@ class Instance:
         """Stop dnsmasq, even if it runs in a namespace that was deleted."""
         pid = read_pid(self.pidfile, PROGRAM)
         if self.pidfile.exists() and self._read(LOADED) is None:
-            # An older release may have left extra dnsmasq processes that are not in the pidfile.
+            # Stop any duplicate dnsmasq processes that an older vswitchctl release left running.
             for other_pid in find_pids(self.pidfile, PROGRAM):
                 if other_pid != pid and runs_in(other_pid, self.namespace):
                     end_process(other_pid)
@@ -307,10 +307,10 @@ def stop_keeper(directory: Path) -> None:
 
 
 def stop_services(directory: Path = DIRECTORY) -> None:
-    """Stop all dnsmasq instances and the process that supervises them.
+    """Stop all dnsmasq instances and their supervisor process.
 
-    This happens, for example, when Open vSwitch is stopped. The vswitchctl daemon starts the processes again
-    at its next start.
+    This function is called, for example, when Open vSwitch is stopped. The processes stay stopped until the
+    vswitchctl daemon starts again.
     """
     stop_keeper(directory)
     for instance in list_instances(directory):

@@ -49,7 +49,7 @@ class Keeper:
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
         # All DNS relays of a network share one rate limiter.
-        # Weak references let Python free a DNS rate limiter when it is no longer used.
+        # The dictionary holds weak references, so unused rate limiters are removed automatically.
         self._limits = WeakValueDictionary[str, QueryLimit]()
 
     async def run(self) -> None:
@@ -77,7 +77,7 @@ class Keeper:
         name = instance.namespace
         pid = instance.pid
         if pid is None:
-            # The daemon may be restarting dnsmasq, so wait for the directory lock and read the PID again.
+            # Read dnsmasq's PID again under the lock, in case the daemon was just restarting dnsmasq.
             with lock_directory(self._directory):
                 pid = instance.pid
         if pid is not None and self._watched.get(name, (0, 0))[0] == pid:
@@ -162,7 +162,7 @@ def _prepare_process() -> None:
     logging.basicConfig(
         format="vswitchctl-dhcp: %(message)s", handlers=[SysLogHandler("/dev/log", SysLogHandler.LOG_DAEMON)]
     )
-    # Each pending DNS query needs a socket, so a few busy networks could exhaust a low limit on open files.
+    # Raise the limit on open files, because each pending DNS query needs its own socket.
     raise_file_limit()
 
 

@@ -35,7 +35,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
     `addresses` maps each namespace to the IP address on which dnsmasq listens.
     """
     with ExitStack() as stack:
-        with ThreadPoolExecutor(1) as thread:  # Only a temporary thread may enter dnsmasq's namespaces.
+        with ThreadPoolExecutor(1) as thread:  # A new thread keeps the caller's namespace unchanged.
             waiting = thread.submit(_open_sockets, addresses, stack).result()
         opened = set(waiting)
         selector = stack.enter_context(selectors.DefaultSelector())

@@ -20,17 +20,17 @@ from vswitchctl.drivers.dnsmasq.namespace_netlink import DEVICE, with_iproute_in
 from vswitchctl.drivers.netlink.message import RT_TABLE_LOCAL
 
 RULE_PRIORITY: Final = 1
-"""The blackhole rule comes directly after the kernel's rule for local addresses, which has priority 0."""
+"""The priority of the blackhole routing rule. Only the kernel's `local` rule comes before it."""
 
 _ADD_RULE: Final = (rtnl.RTM_NEWRULE, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE)
 """The netlink message type and flags for adding a routing rule.
 
-Unlike pyroute2's "add" command, the flags omit NLM_F_EXCL. With NLM_F_EXCL, Linux can mistake the new rule
-for a duplicate of a more specific rule.
+pyroute2's "add" command is not used, because it sets NLM_F_EXCL. That flag can make Linux reject the new rule
+as a duplicate if a more specific rule exists.
 """
 
 _ALWAYS_LISTED: Final = ("FRA_TABLE", "FRA_SUPPRESS_PREFIXLEN", "FRA_PROTOCOL")
-"""Linux reports these attributes for every routing rule, but they are not match conditions."""
+"""The netlink attributes that every routing rule has. They do not affect which packets match."""
 
 _SETTINGS: Final = {socket.AF_INET: Path("/proc/sys/net/ipv4"), socket.AF_INET6: Path("/proc/sys/net/ipv6")}
 
@@ -48,7 +48,7 @@ def stop_forwarding(iproute: IPRoute) -> None:
     (_SETTINGS[socket.AF_INET] / "ip_forward").write_text("0")
     for family in ip_families():
         if not any(map(_is_blackhole, _read_rules(iproute, family))):
-            # If two processes add the blackhole rule at the same time, the duplicate rule does no harm.
+            # No lock is needed, because adding the blackhole rule twice is harmless.
             iproute.rule(_ADD_RULE, family=family, priority=RULE_PRIORITY, iifname=DEVICE, action="blackhole")
 
 

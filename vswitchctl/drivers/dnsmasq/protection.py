@@ -139,5 +139,5 @@ async def _wait_for_changes(changes: socket.socket) -> None:
         while True:
             changes.recv(1)
     except OSError as error:
-        if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # ENOBUFS means that notifications were lost.
+        if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # Ignore an empty or overflowed queue.
             raise

@@ -113,7 +113,7 @@ def _check_ipv4() -> Iterator[Line]:
     yield from _accept_only(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT, DNS_PORT)
     yield "icmp"
     yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
-    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Only the first fragment has the ICMP type.
+    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Accept all fragments after the first.
     yield from _accept_only(bpf.LOAD_BYTE, IPV4_PAYLOAD, ICMP_ECHO_REQUEST)
 
 
@@ -123,14 +123,14 @@ def _check_dhcp_client() -> Iterator[Line]:
     The client hardware address (chaddr) must equal the frame's source MAC address. The message must not
     redirect the server's reply to a different IP address.
     """
-    yield from require(bpf.LOAD_HALF, HTYPE, 0x0106)  # The hardware address is a MAC address of 6 bytes.
+    yield from require(bpf.LOAD_HALF, HTYPE, 0x0106)  # Require hardware type 1 (Ethernet) and length 6.
     yield from _compare(bpf.LOAD_WORD, SOURCE_MAC, CHADDR, otherwise="drop")
     yield from _compare(bpf.LOAD_HALF, SOURCE_MAC + 4, CHADDR + 4, otherwise="drop")
     yield from require(bpf.LOAD_WORD, GIADDR, 0)
     yield from _compare(bpf.LOAD_WORD, IPV4_SOURCE, CIADDR, then="options")
     yield Instruction(bpf.IF_EQUAL, 0, then="options")
-    # Accept a DHCPREQUEST from 0.0.0.0, because a client may use that source address to rebind its lease.
-    # A client cannot steal an address by rebinding, because dnsmasq checks the client's reservation.
+    # Accept a DHCPREQUEST from 0.0.0.0, because some clients rebind their lease from that address.
+    # A DHCPREQUEST cannot steal another client's address, because dnsmasq checks the reservations.
     yield from require(bpf.LOAD_WORD, IPV4_SOURCE, 0)
     yield from require(bpf.LOAD_HALF, OPTIONS, MESSAGE_TYPE << 8 | 1)
     yield from _accept_only(bpf.LOAD_BYTE, OPTIONS + 2, REQUEST)
@@ -139,8 +139,8 @@ def _check_dhcp_client() -> Iterator[Line]:
 def _check_dhcp_type() -> Iterator[Line]:
     """Yield BPF instructions that drop unwanted DHCP message types, such as DHCPDECLINE.
 
-    If a message has several message type options, the first option counts, as in dnsmasq. A message without a
-    type is accepted as a BOOTP request, even if its options are truncated.
+    Like dnsmasq, the filter reads only the first "message type" option. A message without that option is a
+    BOOTP request. BOOTP requests are accepted even if their options are truncated.
     """
     yield Instruction(bpf.LOAD_WORD, COOKIE)
     yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")

@@ -1,7 +1,7 @@
-"""Sends a unicast NAK to a DHCPv4 client that renews an address which is not reserved for it.
+"""Send a unicast DHCPNAK to a client that tries to renew an outdated IPv4 address.
 
-dnsmasq broadcasts its NAK (RFC 2131 section 4.1). While systemd-networkd 252 renews a lease, it does not
-receive that broadcast, and would keep its outdated address until it rebinds.
+dnsmasq sends only a broadcast NAK (RFC 2131 section 4.1), which systemd-networkd 252 misses during a renewal.
+Without the unicast NAK, the client would keep the outdated address until it rebinds.
 """
 
 from __future__ import annotations
@@ -51,12 +51,12 @@ async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -
             if frame.startswith(mac, frames.CHADDR) and reservations.is_outdated(mac, leased):
                 server = fcntl.ioctl(clients, _SIOCGIFADDR, struct.pack("40s", DEVICE.encode()))[20:24]
                 clients.send(mac, frames.IPV4, _nak_packet(frame, mac, server, leased))
-        except OSError as error:  # If the unicast NAK fails, dnsmasq still broadcasts its own NAK.
+        except OSError as error:  # Only log the error, because dnsmasq also sends a DHCP NAK.
             LOG.debug("cannot send a DHCP NAK in namespace %s: %s", instance.namespace, error)
 
 
 def _nak_packet(request: bytes, mac: bytes, server: bytes, client: bytes) -> bytes:
-    """Return an IPv4 packet with a NAK that repeats the fields htype, hlen, hops and xid of the request."""
+    """Build an IPv4 packet that rejects the given DHCP request with a NAK."""
     message = struct.pack("!B7s20x208sI", _BOOTREPLY, request[frames.HTYPE :], mac, frames.MAGIC_COOKIE)
     message += bytes([frames.MESSAGE_TYPE, 1, _NAK, _SERVER_ID, len(server), *server, frames.END])
     length = frames.UDP_HEADER + _MIN_MESSAGE_BYTES

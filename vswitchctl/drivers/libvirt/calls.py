@@ -49,7 +49,7 @@ def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
         try:
             reported = domain.interfaceAddresses(source)
         except libvirt.libvirtError:
-            continue  # The lookup fails if, for example, there are no DHCP leases or the guest agent hangs.
+            continue  # If one source of IP addresses fails, such as the guest agent, try the next.
         for mac, texts in _parse_addresses(reported):
             by_mac.setdefault(mac, Addresses(name, texts))
     return by_mac
@@ -57,7 +57,7 @@ def addresses(domain: Any, *, agent: bool) -> dict[str, Addresses]:
 
 def _parse_addresses(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
     for interface in reported.values():
-        # libvirt reports the prefix length 0 for an address from the ARP table.
+        # Omit a prefix length of 0, which libvirt reports for addresses from the ARP table.
         addresses = interface.get("addrs") or ()
         texts = tuple(
             f"{address['addr']}/{address['prefix']}" if address["prefix"] else address["addr"]

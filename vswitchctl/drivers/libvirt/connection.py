@@ -62,9 +62,9 @@ _DOMAIN_EVENTS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class LibvirtState:
-    """The last known domains and networks of a libvirt connection, keyed by UUID.
+    """The cached domains and networks of a libvirt connection, keyed by UUID.
 
-    `silent` is the reason why libvirt is unreachable, or an empty string while libvirt replies.
+    The field `silent` holds an error message if libvirt is unreachable, and is empty otherwise.
     """
 
     domains: dict[str, Domain] = field(default_factory=dict)
@@ -73,10 +73,10 @@ class LibvirtState:
 
 
 def has_resumed(known: Domain | None, answer: Domain) -> bool:
-    """Return whether libvirt reports a domain as running although it had paused to migrate away.
+    """Return whether a domain is running again after it was paused for an outgoing migration.
 
-    libvirt's reply may be older than the pause. Trust the result only if no newer query for the domain is
-    pending.
+    A delayed reply from libvirt may still show the state from before the pause. Ignore the result while a
+    newer query for the domain is pending.
     """
     return known is not None and known.migration == "out" and answer.runs
 
@@ -215,10 +215,9 @@ class Connection:
         self._mark(domain.UUIDString())
 
     def _job_event(self, _connection: Any, domain: Any, stats: dict[str, Any], _opaque: Any) -> None:
-        """Record the downtime of a completed migration.
+        """Record the VM's downtime after a migration has completed.
 
-        libvirt's statistic `downtime_net` is used if available, because clock differences between the hosts
-        do not affect it.
+        Prefer libvirt's `downtime_net` value, which stays correct even if the clocks of the two hosts differ.
         """
         downtime_ms = stats.get(
             libvirt.VIR_DOMAIN_JOB_DOWNTIME_NET, stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME)
@@ -231,8 +230,8 @@ class Connection:
     def _life_event(self, _connection: Any, domain: Any, event: int, detail: int, _: Any) -> None:
         """Handle a libvirt lifecycle event by scheduling a cache update for the domain.
 
-        If the domain has paused for an outgoing migration, record the pause immediately. The VM's traffic
-        cannot be redirected to the destination host until the pause is recorded.
+        A pause for an outgoing migration is recorded immediately, so that the daemon can redirect the VM's
+        traffic without delay.
         """
         uuid = domain.UUIDString()
         with self._wake:
@@ -388,17 +387,14 @@ class Connection:
     def _publish(self, told: LibvirtState, *, is_new: bool = False) -> None:
         """Update the cache of libvirt's state, and call `on_change` if the state has changed.
 
-        Pass `is_new=True` to force the callback if an earlier change has not been reported yet.
+        With `is_new=True`, always call `on_change`.
         """
         if is_new or told != self.told:
             self.told = told
             self._on_change()
 
     def _mark_paused(self, leaving: Collection[str]) -> LibvirtState:
-        """Return a copy of the cache in which the given domains are marked as paused for migration.
-
-        Domains that are not running are left unchanged.
-        """
+        """Return a copy of the cache, with the given running domains marked as paused for migration."""
         paused_domains = {
             uuid: replace(domain, state="paused", migration="out")
             for uuid, domain in self.told.domains.items()
@@ -413,8 +409,8 @@ class Connection:
     def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        The optional argument `there` lists all existing domains as {UUID: name}. It is used to remove deleted
-        domains from the cache.
+        The caller may pass all existing domains as {UUID: name} in the argument `there`. Any other domain is
+        then removed from the cache.
         """
         cached = self.told.domains
         domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
@@ -435,8 +431,8 @@ class Connection:
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
         domain = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
-        # Clear the "incoming migration" flag of a domain that is no longer starting or migrating.
-        # libvirt sends no event if a domain fails to start, so the domain's state is checked after each read.
+        # Stop expecting an incoming migration once the domain is neither starting nor migrating.
+        # Events alone are not enough, because libvirt sends no event if a domain fails to start.
         if domain is None or not (domain.starting or domain.migration):
             with self._wake:
                 self._asked.discard(uuid)

@@ -30,15 +30,15 @@ STATES: Final = {
 _STARTING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
 _MIGRATING: Final = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
-"""libvirt's state and reason codes for "paused for migration". Source and destination use the same codes."""
+"""The libvirt (state, reason) of a domain that is paused for an incoming or outgoing migration."""
 
 _POST_COPY_STATES: Final = frozenset(
     (libvirt.VIR_DOMAIN_PAUSED, reason)
     for reason in (libvirt.VIR_DOMAIN_PAUSED_POSTCOPY, libvirt.VIR_DOMAIN_PAUSED_POSTCOPY_FAILED)
 )
-"""The states and reasons that the source host reports after a migration has switched to post-copy.
+"""The libvirt (state, reason) pairs of the source domain during a post-copy migration.
 
-The domain then runs on the destination host, unless the post-copy phase has failed.
+In post-copy, the VM already runs on the destination host, unless the migration has failed.
 """
 
 _NOT_FOUND_ERRORS: Final = frozenset({libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_NETWORK})
@@ -67,7 +67,7 @@ def is_incoming(domain: Any) -> bool:
         domain.jobInfo()
     except libvirt.libvirtError as error:
         if error.get_error_code() == libvirt.VIR_ERR_OPERATION_UNSUPPORTED:
-            # libvirt refuses jobInfo for an incoming migration, as only the source host knows the progress.
+            # jobInfo() reports "unsupported" if this host is the destination of a migration.
             return True
         raise
     return False
@@ -128,7 +128,7 @@ def _migration_direction(
     if (state, reason) != _MIGRATING:
         return "out" if (state, reason) in _POST_COPY_STATES else ""
     if former is not None and (former.runs or former.migration):
-        # Infer the migration's direction from the domain's previous state, because QEMU is too busy to reply.
+        # Avoid querying the busy QEMU process: a domain that was running here must be migrating away.
         return former.migration or "out"
     return "in" if is_incoming(domain) else "out"
 
@@ -149,13 +149,13 @@ def _build_network(network: Any, uri: str) -> LibvirtNetwork:
     )  # fmt: skip
     if not is_ours(observed.uuid):
         return observed
-    # Read the network's MTU from the persistent XML, because the live XML may show an outdated MTU.
-    # virNetworkUpdate cannot change the MTU of a running network.
+    # Read the network's MTU from the persistent XML, because the live XML may be outdated.
+    # libvirt cannot change the MTU of a running network.
     try:
         definition = xml.network(network.XMLDesc(libvirt.VIR_NETWORK_XML_INACTIVE))
     except libvirt.libvirtError as error:
         if error.get_error_code() != libvirt.VIR_ERR_INVALID_ARG:
             raise
-        # Some drivers, such as libvirt's test driver, do not support VIR_NETWORK_XML_INACTIVE.
+        # Fall back to the live XML if libvirt cannot return the persistent XML (test driver).
         definition = parsed
     return replace(observed, mtu=definition.mtu, autostart=bool(network.autostart()))

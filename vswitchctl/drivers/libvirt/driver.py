@@ -104,7 +104,7 @@ class LibvirtDriver:
     def look_again(self, uuids: AbstractSet[str]) -> None:
         """Schedule a cache update for the given domains and for any newly started domains.
 
-        Call this method if the kernel's TAP devices suggest that the cache is outdated.
+        Call this method if the host's TAP devices do not match the cached domains.
         """
         for connection in self._connections:
             connection.look_again(uuids & connection.told.domains.keys())
@@ -148,7 +148,7 @@ class LibvirtDriver:
     def _addresses(self, domain: Domain) -> Mapping[str, Addresses]:
         """Return the IP addresses of a domain, keyed by MAC address."""
         try:
-            if domain.agent:  # libvirt refuses guest agent queries on read-only connections.
+            if domain.agent:  # Querying the guest agent requires a read-write libvirt connection.
                 with calls.open_writable_domain(domain) as handle:
                     return calls.addresses(handle, agent=True)
             return calls.addresses(self._connection(domain).find(domain.uuid), agent=False)
@@ -192,7 +192,7 @@ class LibvirtDriver:
         with _translate_errors(domain), calls.open_writable_domain(domain) as handle:
             try:
                 yield from migrate(handle, uri, request)
-            finally:  # libvirt sends no event when a migration undefines the domain.
+            finally:  # Reload the domain, because a migration removes it without a libvirt event.
                 self._connection(domain).look_again((domain.uuid,))
 
     def abort(self, name: str) -> None:

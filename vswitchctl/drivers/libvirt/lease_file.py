@@ -1,9 +1,10 @@
 """Write libvirt's DHCP lease file, so that libvirt knows VM addresses on vswitchctl networks.
 
-libvirt has no API for adding a lease. It parses the file BRIDGE.status for each request, caches nothing, and
-deletes the file with the network (networkGetDHCPLeases and networkRemoveInactive in
-src/network/bridge_driver.c of libvirt 9.0 and 11.3). Normally a script of libvirt's dnsmasq writes the file,
-but libvirt starts no dnsmasq for vswitchctl networks.
+Normally, libvirt's own dnsmasq fills the file BRIDGE.status. That dnsmasq does not run on vswitchctl
+networks, and libvirt has no API for adding a lease.
+
+libvirt rereads the file for every lease query, and deletes the file when the network is removed. See
+networkGetDHCPLeases and networkRemoveInactive in src/network/bridge_driver.c of libvirt 9.0 and 11.3.
 """
 
 from __future__ import annotations

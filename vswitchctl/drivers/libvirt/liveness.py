@@ -13,9 +13,9 @@ from vswitchctl.plurals import counted
 
 
 class LivenessCheck:
-    """Checks whether libvirtd replies, with at most one pending call for each connection.
+    """A health check for libvirtd. The class is not thread-safe.
 
-    The class is not thread-safe.
+    The check sends no new request on a connection until the previous request has finished.
     """
 
     def __init__(self, connections: Iterable[Connection]) -> None:
@@ -43,8 +43,8 @@ def _call(connection: Connection, result: Future[str]) -> None:
         )
         return
     try:
-        # libvirtd replies to getLibVersion even if all its regular worker threads are busy.
-        # libvirtd treats getLibVersion as a high-priority call (see src/remote/remote_protocol.x).
+        # Probe with getLibVersion, which works even if libvirtd's regular worker threads are busy.
+        # libvirt's src/remote/remote_protocol.x marks getLibVersion as a high-priority call.
         handle.getLibVersion()
     except libvirt.libvirtError as error:
         result.set_result(str(error))

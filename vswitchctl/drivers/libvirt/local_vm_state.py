@@ -46,8 +46,9 @@ class LocalItem(NamedTuple):
 def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, ...]:
     """Return the disks, devices and other VM resources that a migration would leave behind.
 
-    The callback `there` returns a libvirt connection to the destination host. Raises UserError if the domain
-    has snapshots or a saved memory image, which always prevent a migration.
+    The argument `there` is a function that connects to libvirt on the destination host.
+
+    Raises UserError if the domain cannot migrate because it has snapshots or a saved memory image.
     """
     if domain.snapshotNum():
         raise UserError(

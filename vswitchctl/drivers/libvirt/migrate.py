@@ -1,8 +1,8 @@
-"""Run live and cold migrations through libvirt, with support for progress, post-copy and abort.
+"""Run, monitor and abort live and cold VM migrations through libvirt.
 
-A cold migration does not copy the state of a VM's emulated TPM. libvirt's "undefine source" flag would
-therefore delete the only copy (qemuDomainRemoveInactive in src/qemu/qemu_domain.c). To keep the TPM files,
-this module undefines the source domain in a separate step.
+A cold migration does not copy the files of a VM's emulated TPM, so they must survive on the source host.
+libvirt's "undefine source" flag would delete the files (qemuDomainRemoveInactive in src/qemu/qemu_domain.c).
+This module therefore undefines the source domain in a separate step.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def _check_name_conflict(destination: _Destination, uri: str, name: str, uuid: s
 def undefine(domain: Any, name: str, belongings: tuple[LocalItem, ...]) -> list[str]:
     """Undefine the domain on this host without deleting its files, and return notes for the user."""
     flags = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM
-    # Without KEEP_TPM, libvirt deletes the TPM state even from shared storage (qemuTPMEmulatorCleanupHost).
+    # Keep the TPM files, which libvirt would delete even on shared storage (qemuTPMEmulatorCleanupHost).
     if has_emulated_tpm(domain):
         flags |= libvirt.VIR_DOMAIN_UNDEFINE_KEEP_TPM
     if any(item.kind == "checkpoints" for item in belongings):
@@ -187,8 +187,8 @@ def _run_migration(
         raise Aborted("the migration was aborted", "the VM stays on the source host")
     if failure:
         raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
-    # The final progress report omits the downtime, because the last polled value is only an estimate.
-    # If the migration was too fast to yield statistics, report the VM's memory size as the amount copied.
+    # Leave the downtime out of the final report, because only an estimate is available here.
+    # A very fast migration has no statistics, so assume that all of the VM's memory was copied.
     final_values = {
         "phase": "done",
         "remaining": 0,
@@ -231,10 +231,10 @@ def _poll_progress(
         if request.post_copy and last.phase == "copying" and stats.get("memory_iteration", 0) > 1:
             domain.migrateStartPostCopy()
             last = last.model_copy(update={"phase": "post-copy"})
-    except libvirt.libvirtError:  # The migration has finished, or the domain no longer exists.
+    except libvirt.libvirtError:  # Keep the last known progress if the migration has just ended.
         return last
     seconds = time.monotonic() - began
-    # libvirt has no migration statistics before memory copying begins or after the job has ended.
+    # Update only the elapsed time if memory copying has not started yet or has already ended.
     if not stats.get("memory_total"):
         return last.model_copy(update={"seconds": seconds})
     return MigrationProgress(
@@ -250,7 +250,7 @@ def abort(domain: Any) -> None:
     """Abort the migration of a domain, which causes the running `migrate` call to fail."""
     try:
         domain.abortJob()
-    # The migration has just finished, or has switched to post-copy and can no longer be aborted.
+    # Do nothing if it is too late to abort: the migration has finished or is in post-copy.
     except libvirt.libvirtError:
         return
 
@@ -272,7 +272,7 @@ def _parameters(request: MigrationRequest) -> dict[str, Any]:
     parameters = {
         libvirt.VIR_MIGRATE_PARAM_URI: request.transfer,
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH: request.bandwidth,
-        # The post-copy phase has its own bandwidth limit, and is unlimited by default.
+        # Set the bandwidth limit for post-copy too, because libvirt limits that phase separately.
         libvirt.VIR_MIGRATE_PARAM_BANDWIDTH_POSTCOPY: request.bandwidth if request.post_copy else None,
     }
     return {name: value for name, value in parameters.items() if value is not None}

@@ -85,7 +85,11 @@ def _remove(network: Any) -> None:
 
 
 def _update_groups(handle: Any, network: ManagedLibvirtNetwork) -> None:
-    """Update the port groups of a running network, because a new definition applies only after a restart."""
+    """Add and delete the port groups of a running libvirt network.
+
+    Redefining the network is not enough, because libvirt applies a new definition only when the network
+    restarts.
+    """
     current_groups = set(xml.network(handle.XMLDesc(0)).portgroups)
     section, live = libvirt.VIR_NETWORK_SECTION_PORTGROUP, libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
     for name in sorted(current_groups.symmetric_difference(network.portgroups)):
@@ -97,7 +101,7 @@ def _update_groups(handle: Any, network: ManagedLibvirtNetwork) -> None:
 
 @contextmanager
 def _open_writable(uri: str, name: str) -> Iterator[Any]:
-    """Yield a temporary read-write connection to libvirt, because the permanent connection is read-only."""
+    """Open a temporary read-write connection to libvirt. The driver's usual connection is read-only."""
     action = f"change network '{name}'" if name else "delete a network"
     try:
         connection = libvirt.open(uri)

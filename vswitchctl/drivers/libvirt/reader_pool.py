@@ -21,24 +21,24 @@ other call.
 """
 
 ANSWER_TIMEOUT: Final = scaled(1.0)
-"""The timeout in seconds for the next reply from libvirt.
+"""The number of seconds that `ReaderPool.read` waits for each reply from libvirt.
 
-After the timeout, `read` returns the results that have arrived so far. Late results are returned by a later
-call of `read`. A domain counts as slow if its last reply took longer than this timeout.
+After a timeout, `read` returns partial results, and a later call returns the rest. A domain is marked as slow
+if reading it takes longer than this timeout.
 """
 
 MAX_SLOW_READERS: Final = MAX_READERS - 1
-"""The maximum number of concurrent calls for domains whose previous call was slow.
+"""The maximum number of threads that may read slow domains at the same time.
 
-One thread thus stays available for the other domains, even if several QEMU processes hang.
+The limit keeps one thread free for responsive domains, even if several QEMU processes hang.
 """
 
 
 class ReaderPool(Generic[T]):
-    """A thread pool that reads libvirt objects in parallel.
+    """A thread pool that reads libvirt objects, such as domains, in parallel.
 
-    A key, such as a domain's UUID, identifies each object. Only `close` is thread-safe. The process does not
-    wait for the pool's threads when it exits.
+    Only the method `close` is thread-safe. The workers are daemon threads, so they cannot keep the process
+    from exiting.
     """
 
     def __init__(self, name: str, call: Callable[[str], T], on_answer: Callable[[], None]) -> None:
@@ -106,8 +106,8 @@ class ReaderPool(Generic[T]):
     def _ended(self, key: str, slow: bool, began: float) -> None:
         """Record whether libvirt was slow to reply about a domain.
 
-        Call this method before delivering the reply. The domain may be queried again immediately, and slow
-        domains use a separate queue.
+        The record decides whether the domain's next query goes to the normal queue or the slow queue. Call
+        this method before delivering the reply, because the next query may follow immediately.
         """
         with self._changed:
             self._slow_calls -= slow
@@ -115,7 +115,7 @@ class ReaderPool(Generic[T]):
             self._changed.notify()
 
     def _next(self) -> tuple[tuple[str, Future[T]], bool] | None:
-        """Wait for the next job in the queue, and return the tuple (job, expected to be slow).
+        """Wait for the next job. Return the job and whether it came from the queue for slow domains.
 
         Return None if the thread pool is closing.
         """

@@ -30,7 +30,7 @@ def is_shared(path: str, mounts: Path = MOUNTS) -> bool:
         _, mount_point, mount_type, *_ = line.split(" ")
         mount_point = re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), mount_point)
         inside = real_path == mount_point or real_path.startswith(mount_point.rstrip("/") + "/")
-        # A later mount hides an earlier mount at the same mount point.
+        # If several file systems have the same mount point, use the last, which hides the others.
         if inside and len(mount_point) >= longest:
             kind, longest = mount_type, len(mount_point)
     return kind in SHARED_FILE_SYSTEMS
