@@ -25,7 +25,7 @@ from typing import Any, Protocol
 
 from vswitchctl.time_scale import scaled
 
-# This setting makes os-ken use real threads without monkey-patching. It must precede the imports of os-ken.
+# Make os-ken use native threads instead of eventlet. Set this before importing os-ken.
 os.environ["OSKEN_HUB_TYPE"] = "native"
 
 from os_ken.base.app_manager import AppManager, OSKenApp
@@ -70,15 +70,19 @@ class Listener(Protocol):
     def session_down(self, bridge: str) -> None: ...
 
     def message(self, bridge: str, kind: int, xid: int, data: bytes) -> bool:
-        """Handle a message of an established session. Return True to keep os-ken from parsing the message."""
+        """Handle an OpenFlow message that arrives after the handshake.
+
+        Return True if the message was handled, or False to pass the message on to os-ken.
+        """
         ...
 
 
 class BufferedUnixSocket:
-    """A Unix socket wrapper for os-ken that buffers received data and ignores TCP_NODELAY.
+    """A wrapper for a Unix socket that reads data in large blocks, for speed.
 
-    Without the buffer, os-ken would make two system calls per OpenFlow message. Each call is costly, because
-    the thread must then wait for Python's global interpreter lock.
+    os-ken reads twice per OpenFlow message. The buffer serves most of these reads without a system call.
+    System calls are slow, because each call releases Python's global interpreter lock and must wait to get it
+    back.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -94,10 +98,12 @@ class BufferedUnixSocket:
         return bytes(self._buffer[start : self._start])
 
     def settimeout(self, seconds: float) -> None:
-        """Limit how long connecting and sending may block, using the socket option SO_SNDTIMEO.
+        """Set the timeout for connecting and sending (the socket option SO_SNDTIMEO).
 
-        The minimum is 1 s, because 0 means no timeout (socket(7)). Python's own socket timeout is slower,
-        because it adds a wait for the global interpreter lock to every call.
+        The timeout is at least one second, because 0 would disable it (socket(7)).
+
+        Python's built-in socket timeout is not used, because it makes every call wait once more for the
+        global interpreter lock.
         """
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, pack("@ll", max(1, int(seconds)), 0))
 
@@ -163,7 +169,7 @@ class SwitchDatapath(Datapath):  # type: ignore[misc]
         finally:
             self._over.set()
             self.close()
-            # The empty message wakes os-ken's send loop, which would otherwise wait forever.
+            # Queue an empty message, so that os-ken's sending thread wakes up and exits.
             self.send(b"", close_socket=True)
 
 
@@ -174,11 +180,11 @@ _MIN_FRAME_BYTES = 14
 
 
 def _count_overflow_bytes(message: bytes) -> int:
-    """Return how many bytes of an oversized packet-in are still unread, or 0 for a normal message.
+    """Return the number of bytes by which a packet-in is longer than its header says.
 
-    In Open vSwitch 3.1, a packet of nearly 64 KiB overflows the message's 16-bit length field. The message is
-    then longer than its header says. The extra bytes come from a VM, so they must never be parsed as OpenFlow
-    messages.
+    The result is normally 0. In Open vSwitch 3.1, however, a packet of nearly 64 KiB overflows the header's
+    16-bit length field. The extra bytes are packet data from a VM, and must never be mistaken for the next
+    OpenFlow message.
     """
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0
@@ -211,7 +217,7 @@ class _HandshakeLimit:
 
 @ofproto_parser.register_msg_parser(ofproto_v1_4.OFP_VERSION)  # type: ignore[untyped-decorator]
 def _parse(datapath: Any, version: int, kind: int, length: int, xid: int, buf: bytearray) -> Any:
-    """Offer a raw OpenFlow message to vswitchctl first, and let os-ken parse only unhandled messages."""
+    """Pass a received OpenFlow message to vswitchctl's handler, or else to os-ken's parser."""
     if isinstance(datapath, SwitchDatapath) and datapath.state == MAIN_DISPATCHER:
         message = bytes(buf[:length])
         message += datapath.read(_count_overflow_bytes(message))
@@ -221,7 +227,7 @@ def _parse(datapath: Any, version: int, kind: int, length: int, xid: int, buf: b
 
 
 class SessionApp(OFPHandler):  # type: ignore[misc]
-    """os-ken's protocol handler, for OpenFlow 1.4 only and without the TCP listeners."""
+    """An os-ken application that handles the OpenFlow 1.4 handshake, and opens no TCP port."""
 
     OFP_VERSIONS = (ofproto_v1_4.OFP_VERSION,)
 
@@ -234,9 +240,9 @@ class SessionApp(OFPHandler):  # type: ignore[misc]
 
 
 class _SharedApps:
-    """A reference counter for os-ken's apps, which all OpenFlow drivers of a process share.
+    """Keeps the os-ken application running while at least one OpenFlow driver uses it.
 
-    The first driver starts the apps, and the last driver stops them.
+    All drivers in a process share the application.
     """
 
     def __init__(self) -> None:

@@ -1,10 +1,10 @@
-"""Receive packet-ins and send packet-outs.
+"""Receive OpenFlow packet-in messages and send packet-out messages.
 
-A meter in the switch limits the rate of packet-ins. The daemon queues them, and a worker thread serves the
-tenants in turn. If the queue is full, the tenant with the most queued packets loses its oldest packet. The
-OpenFlow session therefore never has to wait.
+An OpenFlow meter limits the rate of packet-ins. Received packets are queued per tenant, and a worker thread
+processes the queues round-robin. Receiving never blocks. If too many packets are waiting, the oldest packet
+in the longest queue is dropped.
 
-Data from a switch is untrusted, so the parsers check every length before they use it.
+Data from a switch is untrusted, so the parsers validate every length field.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ icmp_msgs_burst in ip-sysctl.rst).
 """
 
 PACKET_OUT_XID = 0x80000000
-"""All packet-outs share this transaction ID, because the daemon never waits for a reply to them.
+"""The OpenFlow transaction ID of every packet-out.
 
-Ordinary requests always have lower transaction IDs.
+Packet-outs do not need unique IDs, because the daemon expects no reply. All other requests use lower IDs.
 """
 
 _PACKET_IN2 = 30
@@ -111,9 +111,9 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
 
 
 def _read_tenant_key(data: bytes) -> bytes:
-    """Return the bytes that identify the tenant of a packet-in, or b"" if it has no tenant.
+    """Return the ID of the tenant that a packet-in belongs to, or b"" if there is none.
 
-    The daemon uses the result to queue each tenant's packets separately. The match fields are not parsed.
+    The daemon uses the ID to queue each tenant's packets separately.
     """
     try:
         userdata = dict(_parse_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
@@ -174,7 +174,7 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: dict[int, Callable[[PacketIn], None]] = {}
-        """Maps a kind of packet-in to a callback, which then runs instead of the default handler."""
+        """The callbacks that override the default handler for specific types of packet-in."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 

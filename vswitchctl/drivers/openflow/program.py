@@ -54,7 +54,7 @@ MAX_MESSAGE_BYTES = 0xFFFF
 """The maximum size of an OpenFlow message, whose length field has 16 bits."""
 
 _MAX_SMALL_BATCH = 16
-"""Up to this many flow-mods are encoded one by one. A larger batch is encoded in bulk."""
+"""A batch with more flow-mods than this is encoded as a whole, instead of message by message."""
 
 Mod = tuple[FlowKey, FlowValue | None]
 """One flow to add or delete, as a pair of key and value.
@@ -89,9 +89,10 @@ def _shape(mod: Mod) -> Shape:
 
 
 def _runs(mods: Sequence[Mod]) -> Iterator[tuple[Shape, int, int]]:
-    """Split a sorted list of flow-mods into groups that have the same operation and size.
+    """Group flow-mods by operation (add or delete) and size.
 
-    Yield each group's sort key, start index and end index. Sort the list with `sort_by_shape` first.
+    The list must already be sorted with `sort_by_shape`. Yield a tuple (sort key, start index, end index) for
+    each group.
     """
     start = 0
     while start < len(mods):
@@ -114,10 +115,10 @@ def _length(shape: Shape) -> int:
 
 
 def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[bytearray]:
-    """Encode flow-mods into buffers, with consecutive transaction IDs that start at `xid`.
+    """Encode flow-mod messages, and yield them as byte buffers.
 
-    The caller must first sort the flow-mods by size (`sort_by_shape`). `bundle` is the ID of their OpenFlow
-    bundle, or None for no bundle.
+    `mods` must already be sorted with `sort_by_shape`. The messages get consecutive transaction IDs, starting
+    at `xid`. If a bundle ID is given, the messages are added to that OpenFlow bundle.
     """
     for (_, key_length, value_length), begin, end in _runs(mods):
         shape = _flow_mod(key_length, value_length)
@@ -129,9 +130,9 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
 
 
 class _Span(NamedTuple):
-    """A range of bytes to copy from a stored flow into a flow-mod message.
+    """Describes which bytes of an encoded flow to copy into a flow-mod message.
 
-    The bytes are read at the offset `start` and written at the offset `to`.
+    `start` is the source offset, and `to` is the destination offset.
     """
 
     to: int
@@ -142,8 +143,8 @@ class _Span(NamedTuple):
 class _FlowMod:
     """A template for encoding many flow-mod messages of the same size.
 
-    Pass `value_length=0` to get a template for strict deletes. The deletes filter on vswitchctl's cookie
-    prefix, so they never remove another program's flows.
+    If `value_length` is 0, the messages delete flows (OFPFC_DELETE_STRICT). They delete only flows whose
+    cookie has vswitchctl's prefix, so the flows of other programs are safe.
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
@@ -217,20 +218,20 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
 
 
 FLOWS_PER_BUNDLE = 500
-"""The number of flows per OpenFlow bundle when flows are first installed in an empty bridge.
+"""The number of flows per OpenFlow bundle when an empty bridge is programmed.
 
-The switch applies one bundle while the driver sends the next bundle. With larger bundles of 4,000 flows,
+Small bundles let the switch start work while the driver is still sending. With 4,000 flows per bundle,
 ovs-vswitchd takes 10% longer.
 """
 
 SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
-"""This many flows are sorted by size at a time. Sorting lets flows of equal size be encoded in bulk."""
+"""Flows are sorted by length in batches of this size. Flows of equal length encode faster together."""
 
 MAX_BUNDLE_ATTEMPTS = 5
-"""The maximum number of attempts to commit a bundle. Each retry omits the flows that were refused.
+"""The maximum number of attempts to commit an OpenFlow bundle.
 
-Every attempt may fail, for example if a flow table is full. The remaining flows are then sent without a
-bundle.
+Each retry omits the flows that the switch has refused. If all attempts fail, for example because a flow table
+is full, the remaining flows are sent individually.
 """
 
 Refused = dict[int, str]
@@ -248,10 +249,12 @@ def program(
     progress: Callable[[int], None],
     blank: bool = False,
 ) -> list[FlowFailure]:
-    """Add and delete flows. Skip the flows that the switch refuses, and return them as failures.
+    """Add and delete flows on a bridge, and return the flows that the switch refused.
 
-    Set `blank` if the bridge has no flows yet. The flows are then sent in several bundles, which is faster.
-    Raises Unreachable if the session is lost, and ApplyError if the switch refuses a bundle as a whole.
+    Pass `blank=True` if the bridge has no flows yet. This speeds up the installation by using several
+    OpenFlow bundles instead of one.
+
+    Raises Unreachable if the session is lost, and ApplyError if the switch refuses an entire bundle.
     """
     mods: Iterable[Mod] = chain(add.items(), ((key, None) for key in remove))
     failures: list[FlowFailure] = []
@@ -265,9 +268,9 @@ def program(
 
 
 def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
-    """Filter out the flows that are too long for an OpenFlow message.
+    """Separate the flows that fit into an OpenFlow message from the flows that are too long.
 
-    Return the remaining flow-mods, sorted for bulk encoding, and a failure for each oversized flow.
+    Return two lists: the flow-mods that fit, sorted by size, and an error for each oversized flow.
     """
     mods = sort_by_shape(some)
     if all(_length(shape) <= MAX_MESSAGE_BYTES for shape, _, _ in _runs(mods)):
@@ -277,11 +280,11 @@ def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
 
 
 class _InitialFill:
-    """Fills an empty bridge with flows quickly, by sending OpenFlow bundles back to back.
+    """Installs flows in an empty bridge quickly, using a series of OpenFlow bundles.
 
-    Half-filled tables are unsafe, because an allow rule may be installed before a deny rule. Packets enter at
-    table 0 (OpenFlow 1.4.1 section 5.1), so that table must be filled last. This class leaves the flows of
-    table 0 in `self.last` for the caller to send.
+    No packet may be processed until all flows are installed, because a deny rule might still be missing.
+    Processing starts at table 0 (OpenFlow 1.4.1 section 5.1), so this class leaves table 0 empty. The caller
+    installs the flows of table 0 afterwards, from `self.last`.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
@@ -324,7 +327,7 @@ class _InitialFill:
         return self._failures
 
     def _stream(self) -> Iterator[bytes | bytearray]:
-        """Yield the encoded messages of each bundle, and finally a barrier request."""
+        """Yield each OpenFlow bundle as bytes. After the last bundle, yield a barrier request."""
         while batch := list(islice(self._coming, SORT_BATCH_SIZE)):
             mods, too_long = _split_sendable(batch)
             self._failures += too_long
@@ -377,8 +380,8 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
 def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[Refused, bool]:
     """Send one OpenFlow bundle. Return the refused flows and whether the commit succeeded.
 
-    The messages are sent without waiting for replies, because a busy ovs-vswitchd is slow to reply. A small
-    bundle is sent in a single write, to reduce thread wake-ups.
+    All messages are sent before any reply is read, because a busy ovs-vswitchd replies slowly. A small bundle
+    is written in one piece, so that the sending thread wakes up only once.
     """
     xids = channel.reserve(len(mods) + 3)
     bundle, first_xid, commit_xid, last_xid = xids[0], xids[1], xids[-2], xids[-1]

@@ -64,9 +64,9 @@ class Transports(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LocalTransports:
-    """Opens connections to the management sockets of an Open vSwitch on this host.
+    """Opens OpenFlow connections to local bridges through their Unix sockets.
 
-    `rundir` returns the directory that contains the sockets.
+    `rundir` is a function that returns the directory of the sockets.
     """
 
     rundir: Callable[[], Path]

@@ -1,7 +1,7 @@
-"""Build OpenFlow 1.4 requests with the message classes of os-ken.
+"""Build OpenFlow 1.4 requests, mostly with the library os-ken.
 
-Three messages are sent in bulk and have their own encoders: flow requests in this module, flow-mods in
-`program.py`, and packet-outs in `packets.py`. docs/design/pipeline.md has the measurements.
+For speed, three frequent messages are encoded without os-ken: flow dump requests (this module), flow-mods
+(`program.py`) and packet-outs (`packets.py`). See docs/design/pipeline.md for benchmarks.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class MessageType(IntEnum):
 
 
 class Bundle(IntEnum):
-    """The requests that control a bundle."""
+    """The request types that open, commit or discard an OpenFlow bundle."""
 
     OPEN_REQUEST = ofp.OFPBCT_OPEN_REQUEST
     COMMIT_REQUEST = ofp.OFPBCT_COMMIT_REQUEST
@@ -162,10 +162,7 @@ def set_packet_in_format(xid: int) -> bytes:
 
 
 class _EncodedBands(parser.OFPMeterBand):  # type: ignore[misc]
-    """Lets os-ken send meter bands that are already encoded as bytes.
-
-    Only the switch validates these bands.
-    """
+    """Wraps encoded OpenFlow meter bands, so that os-ken sends the bytes unchanged and unchecked."""
 
     def __init__(self, data: bytes) -> None:
         super().__init__(type_=None, len_=len(data))
@@ -195,9 +192,9 @@ def forward_meter_mods(xid: int) -> bytes:
 
 
 def monitor_request(xid: int, monitor: int) -> bytes:
-    """Build the flow monitor request that subscribes to added, modified and deleted flows.
+    """Build the request that subscribes to notifications about added, modified and deleted flows.
 
-    For the subscriber's own changes, the switch sends only a short notification without details.
+    If the daemon changes a flow itself, the switch sends only an abbreviated notification.
     """
     flags = ofp.OFPFMF_ADD | ofp.OFPFMF_REMOVED | ofp.OFPFMF_MODIFY
     return _serialize(xid, parser.OFPFlowMonitorRequest(_PROTOCOL, monitor_id=monitor, monitor_flags=flags))

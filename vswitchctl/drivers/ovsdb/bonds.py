@@ -13,10 +13,10 @@ from vswitchctl.model.state.bond import BondMember, BondState
 from vswitchctl.model.state.resources import BondSpec
 
 LACP: Final = {"lacp-time": "fast", "lacp-fallback-ab": "true"}
-"""A bond that uses LACP has these entries in Port.other_config.
+"""The LACP settings of a bond, stored in Port.other_config.
 
-The partner switch must send an LACP message every second, and is considered lost after three seconds. If the
-partner does not support LACP, the bond falls back to active-backup mode instead of sending nothing.
+The LACP partner must send a message every second, and times out after three seconds. If the partner does not
+support LACP, the bond keeps working in active-backup mode.
 """
 
 
@@ -34,9 +34,9 @@ def set_bond(row: Any, bond: BondSpec | None) -> None:
 
 
 def parse_bond(row: Any, interfaces: Sequence[Any]) -> BondSpec | None:
-    """Return the bond settings of a Port row, or None for an ordinary port.
+    """Return the bond settings of a Port row, or None if the port is not a bond.
 
-    An ordinary port is recognized by having the same name as its interface.
+    A port counts as a bond if its name differs from the names of all its interfaces.
     """
     names = {interface.name for interface in interfaces}
     if row.name in names:
@@ -73,12 +73,10 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
 
 
 def link_down_status(interfaces: Iterable[Any]) -> bool | None:
-    """Classify why a port or bond has no link.
+    """Determine whether a port is down because of a failed link or because of a missing device.
 
-    Return True if a network device exists but its link is down. Return False if the devices do not exist yet,
-    for example just after a boot. Open vSwitch reports ofport -1 for a missing device.
-
-    Return None if any link is up, or if the state is unknown.
+    Return True for a failed link. Return False for a missing network device (ofport -1), which is common just
+    after boot. Return None if the port is up or its state is unknown.
     """
     states = {optional_value(interface.link_state) for interface in interfaces}
     if "up" in states:

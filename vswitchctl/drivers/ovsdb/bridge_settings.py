@@ -1,4 +1,4 @@
-"""Defines the settings of a managed bridge, such as its datapath ID and fail mode, and detects drift."""
+"""Define the required bridge settings, such as the fail mode, and detect deviations from them."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ OPENFLOW: Final = "OpenFlow14"
 
 
 def datapath_id(owner: Owner, bridge: str) -> str:
-    """Return a stable datapath ID for a bridge, as 16 hexadecimal digits.
+    """Compute a bridge's datapath ID by hashing the names of the topology and the bridge.
 
-    The default ID of Open vSwitch can change, because it comes from the lowest MAC address among the ports.
-    Each change drops the bridge's OpenFlow connections (ofproto_set_datapath_id).
+    By default, Open vSwitch derives the ID from the lowest MAC address of the bridge's ports. Adding a port
+    could then change the ID, which closes all OpenFlow connections (ofproto_set_datapath_id).
 
-    The stable ID is a hash of names instead. For the underlay bridge, the hash omits the topology's name,
-    because several topologies share that bridge.
+    The bridge that carries tunnel traffic is shared between topologies, so its ID does not depend on a
+    topology name.
     """
     scope = "underlay" if carries_tunnels(owner) else owner.text
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
@@ -31,7 +31,7 @@ def datapath_id(owner: Owner, bridge: str) -> str:
 def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
     """Return the entries of Bridge.other_config that vswitchctl manages. Users may set other keys."""
     config = {"datapath-id": datapath_id(owner, bridge), "disable-in-band": "true"}
-    # Each bonded uplink gets an extra bridge, and that bridge must let spanning tree BPDUs through.
+    # A bridge that holds a bonded uplink must forward spanning tree BPDUs.
     return config | ({"forward-bpdu": "true"} if carries_bond(owner, bridge) else {})
 
 

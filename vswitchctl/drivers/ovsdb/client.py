@@ -1,8 +1,9 @@
-"""Implement an OVSDB client (RFC 7047) that maintains a local copy (replica) of a database.
+"""Implement an OVSDB client (RFC 7047) that maintains a local copy of a database.
 
-A background thread updates the replica and sends the transactions that callers have queued. Callers must hold
-the client's `lock` to read the replica. A caller always waits with a timeout, and without holding the lock.
-The library `ovs` reconnects automatically.
+A background thread updates the copy, sends queued transactions, and reconnects automatically.
+
+Hold the client's `lock` while reading the copy. When waiting for the server, release the lock and use a
+timeout.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ MIN_BACKOFF_MS = 1000
 
 
 class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
-    """Holds the replicated rows of a database. `identity` is the client certificate for TLS."""
+    """The local copy of an OVSDB database. `identity` provides the TLS client certificate."""
 
     _session: Any
 
@@ -53,7 +54,7 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
         self.identity = identity
 
     def cooperative_yield(self) -> None:
-        """Skip the sleep that ovsdbapp performs after every row, because only green threads need it."""
+        """Do nothing. The base class sleeps here to let green threads run, but vswitchctl has none."""
 
     def run(self) -> bool:
         with self.identity.shown():
@@ -91,9 +92,9 @@ class Client(connection.Connection):  # type: ignore[misc]
         self.name = name
 
     def events(self) -> Iterable[Callable[[], None] | None]:
-        """Return the callbacks to run after the local copy of the database has been updated.
+        """Return the callbacks to run after a database update.
 
-        The client holds `self.lock` while it calls this method, but not while it runs the callbacks.
+        This method is called with `self.lock` held. The callbacks run after the lock is released.
         """
         return ()
 
@@ -105,10 +106,9 @@ class Client(connection.Connection):  # type: ignore[misc]
         raise NotImplementedError
 
     def refusal(self, txn: idl.Transaction) -> VswitchctlError:
-        """Convert the server's refusal of a transaction into an exception.
+        """Build the exception for a transaction that the server has rejected.
 
-        If the refusal is final, raise the exception. If a retry may succeed, only return the exception, so
-        that the caller can raise it later.
+        Raise the exception if the error is permanent. Return the exception if the transaction can be retried.
         """
         raise NotImplementedError
 
@@ -140,8 +140,8 @@ class Client(connection.Connection):  # type: ignore[misc]
     def block(self, until: float | None = None) -> None:
         """Wait for data from the database server. The caller must not hold `self.lock`.
 
-        The wait ends at the deadline `until`, if one is given. Otherwise, it ends early when a transaction is
-        queued.
+        `until` is an optional deadline. Without a deadline, the method also returns when another thread
+        queues a transaction.
         """
         poller = Poller()
         self.idl.wait(poller)
@@ -159,7 +159,7 @@ class Client(connection.Connection):  # type: ignore[misc]
         with self.updated:
             try:
                 self.idl.run()
-            except Exception:  # Reconnect, because the local copy may have missed a database update.
+            except Exception:  # An update may have been lost, so reconnect and reload the database.
                 LOG.exception(
                     (
                         "the daemon could not process an update from %s, and will read the whole database "
@@ -178,7 +178,7 @@ class Client(connection.Connection):  # type: ignore[misc]
         if callback is not None:
             try:
                 callback()
-            except Exception:  # A bug in the callback must not stop the replica's thread.
+            except Exception:  # Keep the client's thread running even if the callback has a bug.
                 LOG.exception("a callback failed while it handled an update from %s", self.name)
 
     def close(self) -> None:

@@ -1,7 +1,8 @@
-"""Provide the shared code of the OVSDB commands that change bridges and ports.
+"""Provide the base classes of the OVSDB commands that change bridges and ports.
 
-The library ovsdbapp has similar commands, but they do not check whether vswitchctl manages a row. They also
-scan a table for each name, so the cost of a transaction would grow with the square of the number of ports.
+The commands of the library ovsdbapp are unsuitable for two reasons. They would modify rows that belong to
+other programs. They also scan a whole table for each lookup, so changing many ports would take quadratic
+time.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from vswitchctl.model.state.resources import OvsPortSpec, PortKey
 
 
 class RowIndex:
-    """Indexes the bridges, ports and interfaces by name, including the transaction's pending changes."""
+    """Looks up bridges, ports and interfaces by name while a transaction is being built.
+
+    The results include the transaction's uncommitted changes.
+    """
 
     def __init__(self, txn: Any, tables: Any, snapshot: Snapshot, changes: Sequence[Change]) -> None:
         self._txn, self._tables = txn, tables
@@ -34,7 +38,7 @@ class RowIndex:
         self.numbering = OfportAllocator(snapshot.observed.ofports)
 
     def insert(self, table: str, **columns: Any) -> Any:
-        """Add a row to the transaction. A column of the new row can be read only after it has been set."""
+        """Insert a row into a table and return the row. Set each column before you read it."""
         row = self._txn.insert(self._tables[table])
         Command.set_columns(row, **columns)
         return row
@@ -44,15 +48,14 @@ class RowIndex:
         return self.insert("Interface", name=name, external_ids={})
 
     def delete_port(self, name: str) -> None:
-        """Delete a port, and make the names of the port and its interfaces available for reuse.
+        """Delete a port and its interfaces, so that their names can be reused.
 
-        The caller must detach the port from its bridge, or delete the bridge.
+        The caller must also remove the port from the bridge's port list, or delete the whole bridge.
         """
         port, _ = self.ports.pop(name)
         self.interfaces.difference_update(interface.name for interface in port.interfaces)
         if port.qos:
-            # Detach the QoS row from the port, so that the same transaction can delete the QoS row.
-            # OVSDB refuses to delete a referenced row, even if the referring port is being removed.
+            # Clear the port's QoS reference, or OVSDB would refuse to delete the QoS row.
             port.qos = []
         else:
             port.delete()
@@ -82,10 +85,11 @@ class IndexRowsCommand(Command):
 class ChangeCommand(Command):
     """The base class of the OVSDB commands that create, update or delete one bridge or port.
 
-    A forbidden change does not abort the transaction. The command only stores a `Failure` as its result.
+    If a command cannot make its change, its result is a `Failure`. The other commands of the transaction
+    still run.
 
-    Subclasses call `verify` on the columns that they rely on. The transaction is then retried if another
-    client edits those columns.
+    Subclasses must call `row.verify` for each column that they depend on. If another client changes a
+    verified column, the transaction is retried.
     """
 
     def __init__(self, index: IndexRowsCommand, change: Change) -> None:
@@ -100,14 +104,17 @@ class ChangeCommand(Command):
             self.result = Failure(self.change, str(error), retryable=True)
 
     def write(self, rows: RowIndex, key: Any) -> None:
-        """Write the OVSDB rows of one bridge or port. Raise Conflict if the change is not allowed."""
+        """Write the OVSDB rows of one bridge or port.
+
+        Raises Conflict if, for example, the rows belong to another program.
+        """
         raise NotImplementedError
 
     def require_owned(self, row: Any, description: str) -> None:
-        """Raise Conflict unless the row's external_ids show that this command may change the row.
+        """Raise Conflict if the row belongs to another program or to another topology object.
 
-        vswitchctl labels each of its rows with a name from the topology. If this command changes the label,
-        both the old and the new label are accepted, because an earlier attempt may already have succeeded.
+        A row's owner is recorded in its external_ids. If this command changes the owner, the new owner is
+        accepted too, so that the command can be retried.
         """
         row.verify("external_ids")
         owner = row_owner(row)
@@ -122,9 +129,10 @@ class ChangeCommand(Command):
 
 
 class IncrementNextCfgCommand(Command):
-    """Increments `next_cfg`, so that the daemon can detect when ovs-vswitchd has applied a transaction.
+    """Increments the configuration sequence number `next_cfg` of Open vSwitch.
 
-    The result is the number that ovs-vswitchd will then write to `cur_cfg`, or None if nothing has changed.
+    ovs-vswitchd copies the number to `cur_cfg` once it has applied the transaction. The command's result is
+    the new number, or None if the transaction changed nothing.
     """
 
     def run_idl(self, txn: Any) -> None:
@@ -153,9 +161,9 @@ def interface_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
 
 
 def _released_bond_members(changes: Sequence[Change]) -> set[str]:
-    """Return the network devices that are about to leave a bond, so that other ports can use them.
+    """Return the network devices that the given changes remove from bonds.
 
-    Bonds that are deleted entirely are not considered.
+    Other ports may then use these devices. The result covers modified bonds, but not deleted bonds.
     """
     return {
         name

@@ -44,9 +44,9 @@ CALL_SECONDS: Final = scaled(10.0)
 _ONE_ROW_ERRORS: Final = frozenset(
     {"constraint violation", "domain error", "range error", "referential integrity violation"}
 )
-"""A single bad row can cause these errors (RFC 7047 sections 4.1.3 and 5.2).
+"""The OVSDB errors that one invalid row can cause (RFC 7047 sections 4.1.3 and 5.2).
 
-The rest of the transaction can succeed if it is retried without that row.
+The transaction may succeed if it is retried without the invalid row.
 """
 
 _COMMANDS: Final[Mapping[tuple[Action, Kind], type[ChangeCommand]]] = {
@@ -59,9 +59,9 @@ _COMMANDS: Final[Mapping[tuple[Action, Kind], type[ChangeCommand]]] = {
 }
 
 _ORDER: Final = (DeletePortCommand, DeleteBridgeCommand, SetBridgeCommand, SetPortCommand)
-"""The order of the commands in a transaction.
+"""The order in which the commands of a transaction run.
 
-Ports are deleted before bridges. All deletions come first, so that a new port can reuse a deleted name.
+Deletions run first, so that a new port can reuse the name of a deleted port.
 """
 
 
@@ -161,10 +161,10 @@ class OvsdbDriver:
         return failures
 
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
-        """Delete the tc queues of ports that no longer need them, and return any failures.
+        """Make Open vSwitch delete the tc queues that are no longer needed. Return any failures.
 
-        Open vSwitch deletes the queues only when it sees a port without a QoS row. A separate transaction
-        therefore clears the port's QoS before the port is changed or removed.
+        Open vSwitch deletes the queues only if the port still exists and its `qos` column is empty. This
+        method therefore clears the column in a separate transaction, before any other change to the port.
         """
         port_changes = [
             change for change in changes if change.kind is Kind.PORT and _must_clear_queues(change)
@@ -192,10 +192,9 @@ class OvsdbDriver:
         ]
 
     def ofports_of(self, changes: Sequence[Change]) -> dict[PortKey, int]:
-        """Predict the OpenFlow port numbers that new ports will get. Raises Unreachable.
+        """Predict the OpenFlow port number of each port that the changes will create.
 
-        Ports that move from another bridge are omitted. A prediction is wrong if another port gets the number
-        first.
+        The numbers are not reserved, so a prediction can be wrong. Raises Unreachable.
         """
         snapshot = self._current_snapshot()
         numbering = OfportAllocator(snapshot.observed.ofports)
@@ -211,10 +210,10 @@ class OvsdbDriver:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Wait at most `timeout` seconds for the ports to get OpenFlow port numbers. Return the numbers.
+        """Wait up to `timeout` seconds for the OpenFlow port numbers of the given ports, and return them.
 
-        To avoid outdated numbers, the method also waits until ovs-vswitchd has applied the last transaction.
-        It does not wait for missing or failed ports. `read().errors` explains why a port has failed.
+        The numbers are read after ovs-vswitchd has applied the last transaction, so that they are current.
+        Ports that do not exist or have an error are skipped. Use `read().errors` to see the errors.
 
         Raises Unreachable.
         """
@@ -271,15 +270,15 @@ class OvsdbDriver:
         self._database.close()
 
     def _progress(self) -> tuple[int, bool]:
-        """Check whether ovs-vswitchd has applied the last transaction. Raises Unreachable.
+        """Return the database's sequence number, and whether ovs-vswitchd has applied the last write.
 
-        Return the database's change counter and the result of the check. The check runs several times per
-        transaction, so it avoids parsing bridges and ports.
+        This method is called often, so it must stay cheap and must not parse bridges or ports. Raises
+        Unreachable.
         """
         self._database.require_contact()
         with self._database.lock:
             root = root_row(self._api.tables)
-            # Never wait for `cur_cfg` to exceed `next_cfg`, which restarts at 0 in a recreated database.
+            # Cap the awaited number at `next_cfg`, because recreating the database resets it to 0.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
@@ -299,9 +298,9 @@ class OvsdbDriver:
         return self._snapshot
 
     def _snapshot_for_writing(self) -> Snapshot:
-        """Return the current bridges and ports, for building a transaction.
+        """Return the snapshot of bridges and ports on which a new transaction is based.
 
-        The caller must hold the database lock. Raises Unreachable if the database is empty.
+        The caller must hold the database lock. Raises Unreachable if the database has not been initialized.
         """
         if root_row(self._api.tables) is None:
             raise Unreachable(
@@ -311,10 +310,10 @@ class OvsdbDriver:
         return self._refresh()
 
     def _transact(self, changes: Sequence[Change]) -> tuple[list[Failure], TransactionRefused | None]:
-        """Write the changes in one transaction.
+        """Write the changes in one transaction, and return the pair (failures, error).
 
-        Return the failures of individual changes, and the database's error if it refused the whole
-        transaction.
+        `failures` lists the changes that could not be made. `error` is set if the database rejected the
+        entire transaction.
         """
         index = IndexRowsCommand(self._api, self._snapshot_for_writing, changes)
         commands = [_COMMANDS[change.action, change.kind](index, change) for change in changes]
@@ -327,10 +326,10 @@ class OvsdbDriver:
         return [command.result for command in commands if command.result is not None], refusal
 
     def _commit(self, commands: Sequence[Command]) -> TransactionRefused | None:
-        """Commit the commands in one transaction, and return the database's error, if any.
+        """Commit the commands in one transaction. Return the database's error, or None on success.
 
-        The transaction increments Open vSwitch's counter `next_cfg`. The counter lets the driver detect when
-        ovs-vswitchd has applied the change.
+        The transaction also increments the sequence number `next_cfg`. ovs-vswitchd acknowledges this number
+        once it has applied the change.
         """
         next_cfg = IncrementNextCfgCommand(self._api)
         try:
@@ -343,12 +342,11 @@ class OvsdbDriver:
 
 
 def _must_clear_queues(change: Change) -> bool:
-    """Return whether Open vSwitch must delete a port's tc queues before the port is changed.
+    """Return whether a port's tc queues must be deleted before the port is changed.
 
-    The queues must be deleted if the port no longer needs them, or if they must be rebuilt.
-
-    A user requests a rebuild by clearing the port's `qos` column, as `vswitchctl doctor` advises.
-    ovs-vswitchd must see the empty column before it recreates the queues.
+    The result is True if the port no longer needs queues. It is also True if a user has cleared the port's
+    `qos` column to force a rebuild of the queues, as `vswitchctl doctor` advises. The rebuild works only if
+    ovs-vswitchd processes the empty column first.
     """
     observed, wanted = change.observed, change.desired
     if observed is not None and NO_QOS in observed.drift:

@@ -1,4 +1,4 @@
-"""Parse OVSDB rows into the observed state of bridges and ports. Parsed rows are cached until they change."""
+"""Read the current state of bridges and ports from OVSDB rows, and cache the parsed rows."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class PortRow:
 
 @dataclass(frozen=True, slots=True)
 class BridgeRow:
-    """Holds a parsed Bridge row. `spec` is None if vswitchctl does not manage the bridge."""
+    """A bridge's name and settings. The settings are None if vswitchctl does not manage the bridge."""
 
     name: str
     spec: OvsBridgeSpec | None
@@ -74,10 +74,10 @@ class BridgeRow:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The contents of the Open vSwitch database at one moment, both parsed and as raw rows.
+    """A snapshot of the Open vSwitch database, with the parsed state and the raw OVSDB rows.
 
-    Use the raw rows only while you hold the database lock, and only if the database has not changed since the
-    snapshot. To detect a change, compare `seqno` with the database's change counter.
+    Before you use the raw rows, acquire the database lock and check that `seqno` still equals the database's
+    sequence number.
 
     `marked_qos` holds the QoS rows that vswitchctl created.
     """
@@ -192,7 +192,7 @@ class _SnapshotBuilder:
         self.ports[port.name] = (row, bridge_row)
         self.interfaces.extend(port.interfaces)
         if port.name == bridge.name:
-            return  # A bridge's local port is not reported as a separate port.
+            return  # Skip the bridge's built-in port, which has the same name as the bridge.
         for name in port.interfaces:
             self.names[name] = port.owner
         self.names[port.name] = port.owner
@@ -229,11 +229,11 @@ class RowReader:
         self._ports: dict[UUID, PortRow] = {}
         self._port_of: dict[UUID, UUID] = {}
         self._bridge_of: dict[UUID, UUID] = {}
-        # This dictionary maps each QoS or Queue row to the ports that use the row.
+        # This maps the UUID of a QoS or Queue row to the UUIDs of the ports that use it.
         self._ports_of: defaultdict[UUID, set[UUID]] = defaultdict(set)
 
     def forget(self, uuid: UUID) -> None:
-        """Discard the cached results that depend on a changed or deleted row."""
+        """Invalidate the cached bridges and ports that were parsed from the row with this UUID."""
         self._bridges.pop(self._bridge_of.pop(uuid, uuid), None)
         self._ports.pop(uuid, None)
         for port_uuid in self._ports_of.pop(uuid, ()):
@@ -272,7 +272,7 @@ class RowReader:
     def _parse(self, row: Any) -> PortRow | None:
         interfaces = row.interfaces
         if not interfaces:
-            return None  # After a reconnect, a port may lack its interfaces until the next update arrives.
+            return None  # Skip the port until its Interface rows have arrived after a reconnect.
         for interface in interfaces:
             self._port_of[interface.uuid] = row.uuid
         for qos in row.qos:
@@ -285,9 +285,9 @@ class RowReader:
 def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
     """Infer from the existing bridges whether the switch uses the kernel datapath.
 
-    Check vswitchctl's own bridges, because no other program changes their datapath type. If there are none,
-    check all running bridges. Open vSwitch sets `datapath_id` on each bridge that it starts. If no bridge is
-    running, assume the kernel datapath.
+    vswitchctl's own bridges are the best evidence, because other programs do not modify them. If vswitchctl
+    has no bridges, the other running bridges decide. A bridge is running if it has a `datapath_id`. Without
+    any running bridge, the result is True.
     """
     kinds = [
         (row_owner(row) is None, row.datapath_type == "netdev")
@@ -313,10 +313,7 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
 
 
 def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
-    """Return the switch's state as seen by a daemon that manages only the given topologies.
-
-    All other bridges and ports appear as unmanaged.
-    """
+    """Filter the switch's state, so that only bridges and ports of `topologies` count as managed."""
     bridges = {
         name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies
     }

@@ -11,16 +11,16 @@ from vswitchctl.model.state.resources import Owner, PortKey
 MAX_OFPORT: Final = 0xDFFF
 """The highest OpenFlow port number that vswitchctl requests for a new port.
 
-The limit is below Open vSwitch's maximum of 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl uses the numbers
-above the limit as temporary numbers for ports that do not exist yet.
+Open vSwitch allows numbers up to 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl reserves the remaining numbers
+as placeholders for ports that do not exist yet.
 """
 
 
 class OfportAllocator:
-    """Chooses free OpenFlow port numbers for the new ports of one transaction.
+    """Chooses free OpenFlow port numbers for new ports.
 
-    Each number is a hash of a name from the topology. A recreated port therefore gets its previous number, so
-    learned flows that point to the port stay valid. A different port is unlikely to get that number.
+    The number is a hash of the port's name in the topology. If a port is deleted and created again, it
+    normally gets the same number. Existing MAC learning flows therefore still point to the right port.
     """
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:

@@ -40,8 +40,8 @@ def start_remedy(remote: str) -> str:
 class OvsLocator:
     """Finds the sockets of the Open vSwitch that is running on this host.
 
-    The daemon may start before Open vSwitch, so the search is repeated until a database responds. The socket
-    paths then stay fixed, even if a second Open vSwitch starts.
+    Open vSwitch may start later than the daemon, so every access searches again until ovsdb-server is found.
+    After that, the result is cached permanently.
     """
 
     def __init__(self, settings: Settings) -> None:

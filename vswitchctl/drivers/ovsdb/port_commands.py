@@ -56,7 +56,7 @@ class SetPortCommand(ChangeCommand):
             return
         row, bridge = rows.ports[key.name]
         if spec.vif is not None and row_owner(row) is None and key.bridge in rows.bridges:
-            _require_own_qos(row, spec)  # Detect a QoS conflict before the port is moved.
+            _require_own_qos(row, spec)  # Fail early if another program has set the port's QoS.
             adopt_libvirt_port(row, spec, bridge, rows.bridges[key.bridge])
             bridge = rows.bridges[key.bridge]
             rows.ports[key.name] = (row, bridge)
@@ -98,7 +98,7 @@ class ClearQueuesCommand(Command):
             port, _ = self._index.result.ports.get(name, (None, None))
             if port is not None and holds_queues(port):
                 self.api.db_clear("Port", port.uuid, "qos").run_idl(txn)
-        # The library `ovs` does not increment next_cfg in an empty transaction, so add a dummy operation.
+        # Add a dummy operation, because the library `ovs` would not send an empty transaction.
         txn.add_op({"op": "comment", "comment": "vswitchctl: delete the queues of ports"})
 
 
@@ -152,7 +152,7 @@ def _require_own_qos(row: Any, spec: OvsPortSpec) -> None:
 
 
 def _set_interface(row: Any, spec: OvsPortSpec, *, new: bool = False) -> None:
-    """Write the columns of an Interface. Empty columns are skipped if the row is new."""
+    """Write a port's settings to its Interface row. Pass `new=True` for a newly inserted row."""
     for column, value in (("type", spec.type), ("options", port_options(spec))):
         if value or not new:
             setattr(row, column, value)

@@ -1,7 +1,7 @@
 """Read and write the QoS and Queue rows that implement bandwidth guarantees and rate limits.
 
-A port with queues has its own QoS row of type linux-htb. Linux network devices without queues share one QoS
-row of type linux-noop per bridge. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
+Each port with queues has its own QoS row of type linux-htb. Each bridge also has one QoS row of type
+linux-noop, which its other Linux network devices share. See "QoS TABLE" in ovs-vswitchd.conf.db(5).
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ HTB_QOS_TYPE: Final = "linux-htb"
 """A port with queues has this QoS type. Queue N becomes class 1:N+1 of tc-htb(8)."""
 
 NO_QOS: Final = "no qos"
-"""This message reports that a port should have a QoS row, but its `qos` column is empty."""
+"""The text that is reported if a port's required QoS row is missing."""
 
 MAX_RATE, MIN_RATE = "max-rate", "min-rate"
 
 
 def row_owner(row: Any) -> Owner | None:
-    """Read from a row's external_ids what vswitchctl created the row for, such as a VM interface.
+    """Return the topology object that a row belongs to, such as a VM interface.
 
-    Return None if vswitchctl does not manage the row.
+    The object is named in the row's external_ids. Return None if vswitchctl does not manage the row.
     """
     return parse_owner(row.external_ids.get(OWNER_KEY, ""))
 
@@ -85,14 +85,14 @@ def _matches_spec(qos: Any, spec: QueuesSpec) -> bool:
 
 
 def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
-    """Describe what is wrong with a managed port's QoS row, unless another program created that row."""
+    """Yield a message for each wrong QoS setting of a port. Ignore QoS rows of other programs."""
     qos = optional_value(row.qos)
     if interface.type:
         if qos is not None and row_owner(qos) is not None:
             yield "qos set"
     elif qos is None:
         yield NO_QOS
-    # Skip another program's QoS row, and skip the shared linux-noop row, which has no queues to check.
+    # There is nothing to check if the QoS row belongs to another program or has type linux-noop.
     elif row_owner(qos) is None or qos.type == NOOP_QOS_TYPE:
         return
     elif row_owner(qos) != owner:
@@ -104,9 +104,8 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
 def holds_queues(row: Any) -> bool:
     """Return whether Open vSwitch may have created tc queues for a port that vswitchctl manages.
 
-    To delete these queues, clear the port's `qos` column. Removing the port is not enough, and neither is
-    setting the QoS type linux-noop (netdev_linux_set_qos). Leftover queues would keep enforcing an old rate
-    limit.
+    Open vSwitch deletes the queues when the port's `qos` column is cleared. If the port is only removed or
+    set to linux-noop, the queues remain and keep limiting the traffic (netdev_linux_set_qos).
     """
     qos = optional_value(row.qos)
     if row_owner(row) is None or row.interfaces[0].type:
@@ -118,16 +117,16 @@ class QosWriter:
     """Writes QoS and Queue rows into a transaction."""
 
     def __init__(self, transaction: Any, tables: Any, marked: Mapping[Owner, Any]) -> None:
-        """Prepare to write QoS rows in a transaction. `marked` holds vswitchctl's existing QoS rows."""
+        """Initialize the writer. The argument `marked` holds the QoS rows that vswitchctl created earlier."""
         self._transaction = transaction
         self._tables = tables
         self._marked = dict(marked)
 
     def set_qos(self, row: Any, bridge: Any, spec: OvsPortSpec) -> None:
-        """Give a port the QoS row that it needs, unless another program has set the port's QoS.
+        """Set a port's `qos` column, unless another program has already set it.
 
-        A port for a Linux network device gets the QoS type linux-htb if it has queues, and linux-noop
-        otherwise. Internal, patch and tunnel ports get no QoS row.
+        Ports with queues use the QoS type linux-htb. Internal, patch and tunnel ports have no QoS. All other
+        ports use linux-noop.
         """
         qos, owner = optional_value(row.qos), row_owner(bridge)
         if (qos is not None and row_owner(qos) is None) or owner is None:

@@ -76,9 +76,9 @@ SCHEMA: Final[dict[str, Any]] = {
         },
     },
 }
-"""This schema lists the columns that the driver uses, with the types from ovs-vswitchd.conf.db(5).
+"""The OVSDB columns that the driver uses, and their types (ovs-vswitchd.conf.db(5)).
 
-The schema is not fetched from the server, so the daemon can start before Open vSwitch and connect later.
+The schema is hard-coded, so that the daemon can start while Open vSwitch is not running yet.
 """
 
 
@@ -106,7 +106,7 @@ They are separate from the main schema, because a remote switch may lack them.
 
 def idl_schema(schema: dict[str, Any] = SCHEMA) -> dict[str, Any]:
     """Return the schema in the format of RFC 7047 section 3.2."""
-    # ovsdb-server garbage-collects unreferenced rows, except in these root tables.
+    # The flag isRoot marks the tables whose rows are exempt from OVSDB's garbage collection.
     tables = {
         name: {"columns": columns, "isRoot": name in ("Open_vSwitch", "QoS", "Queue")}
         for name, columns in schema["tables"].items()

@@ -59,7 +59,7 @@ class _Idl(ReplicaIdl):
     def restart_fsm(self) -> None:
         """Synchronize the local copy of the database after connecting.
 
-        For a remote switch, discard the cached rows and download the whole database again.
+        If the switch is on another host, the local copy is discarded and downloaded again.
         """
         if self._far:
             for table in self.tables.values():
@@ -125,7 +125,7 @@ class SwitchDatabase(Client):
 
     @property
     def seqno(self) -> int:
-        """Return the sequence number, which increases with every change of the replica."""
+        """Return a counter that increases whenever the local copy of the database changes."""
         return int(self.idl.change_seqno)
 
     def events(self) -> Iterator[Callable[[], None] | None]:
@@ -167,10 +167,9 @@ class SwitchDatabase(Client):
         raise TransactionRefused(txn.get_error())
 
     def wait_past(self, seqno: int, deadline: float) -> bool:
-        """Wait until the database changes or the connection is lost.
+        """Wait until the database's sequence number differs from `seqno`, or the connection is lost.
 
-        `seqno` is the last value of the change counter that the caller has seen. Return False if `deadline`,
-        a value of `time.monotonic`, passes first.
+        Return False on a timeout. `deadline` is a timestamp from `time.monotonic`.
         """
         with self.updated:
             return self.updated.wait_for(

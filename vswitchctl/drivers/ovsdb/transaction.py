@@ -18,10 +18,10 @@ from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.time_scale import scaled
 
 MAX_SERVERS_TRIED: Final = 3
-"""If servers do not reply, a transaction has time to try this many servers before it times out.
+"""The timeout of a transaction is divided by this number to get the timeout for one server.
 
-A server can be connected but silent. For example, an OVSDB relay (ovsdb(7)) that has lost its upstream server
-accepts transactions for another 30 seconds without replying.
+This leaves time to try another server if the first server hangs. For example, an OVSDB relay (ovsdb(7)) hangs
+for 30 seconds after it loses its upstream server.
 """
 
 MAX_ATTEMPTS: Final = 50
@@ -31,7 +31,7 @@ Retrying makes progress, because one of the competing clients succeeds each time
 """
 
 GRACE_TIMEOUT: Final = scaled(1.0)
-"""After a transaction times out, the caller waits this many extra seconds for a precise error."""
+"""The extra seconds that the client's thread gets to report why a transaction has timed out."""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
@@ -43,7 +43,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     """
 
     def __repr__(self) -> str:
-        """Return only the class name. ovsdbapp would print all arguments, which can be a whole topology."""
+        """Return only the class name, because the command's arguments can be too large to log."""
         return type(self).__name__
 
     __str__ = __repr__
@@ -52,8 +52,7 @@ class Command(BaseCommand):  # type: ignore[misc]
 class DatabaseApi(Backend, API):  # type: ignore[misc]
     """Offers ovsdbapp's generic commands, such as `db_create` and `db_set`, for one database."""
 
-    # By default, all ovsdbapp API objects share one connection, but the daemon uses several databases.
-    # Redefining this attribute gives each API object its own database connection.
+    # Give each instance its own connection, because ovsdbapp shares one connection by default.
     ovsdb_connection: Any = None
 
     def __init__(self, client: Client) -> None:
@@ -112,9 +111,9 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             if status in (txn.SUCCESS, txn.UNCHANGED):
                 return [command.result for command in self.commands]
             if replica.change_seqno != seqno:
-                # Retry now, because the database has changed since the failed transaction was built.
+                # The transaction was based on outdated rows, so retry it with the current rows.
                 continue
-            # Another client may have written first, so wait to receive its change before retrying.
+            # Wait for a database update before retrying, because the local copy may be outdated.
             refusal = client.refusal(txn)
             while replica.change_seqno == seqno:
                 self._wait_for_server(MAYBE_STORED, refusal)
@@ -138,7 +137,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
                 txn.abort()
                 raise
             txn.commit()
-            # Free the sent request now, to make room in memory for a reply that may be just as large.
+            # Free the request's memory before the reply arrives, because both can be large.
             txn._operations = []
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
@@ -153,8 +152,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     ) -> None:
         """Wait for data from the database server, and process the data.
 
-        Raise Unreachable if the transaction has timed out. If the server is reachable but refused an earlier
-        attempt, raise the server's error instead.
+        `refusal` is the server's error from an earlier attempt, if any. On a timeout, raise that error if the
+        client is still connected. Otherwise, a timeout raises Unreachable.
         """
         client = self.ovsdb_connection
         is_lost = not (client.waits_for_reconnect or client.idl.in_step)

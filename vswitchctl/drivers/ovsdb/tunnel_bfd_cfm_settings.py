@@ -18,11 +18,11 @@ so a broken tunnel is detected within a second.
 
 
 HEARTBEAT: Final = {"cfm_extended": "true", "cfm_interval": f"{scaled(100):.0f}"}
-"""A port that sends CFM heartbeats has these settings in Interface.other_config.
+"""The settings for CFM (802.1ag) heartbeats in Interface.other_config (ovs-vswitchd.conf.db(5)).
 
-The interval is in milliseconds (ovs-vswitchd.conf.db(5)). Open vSwitch checks for received heartbeats every
-3.5 intervals, so it detects a silent host after 350 to 700 ms. In extended mode, the heartbeats go to a
-Nicira MAC address and do not interfere with other uses of 802.1ag on the LAN.
+A heartbeat is sent every 100 ms. Open vSwitch checks for missing heartbeats every 350 ms, so it detects a
+failed host within 700 ms. `cfm_extended` selects a non-standard destination MAC address, to avoid disturbing
+other CFM devices on the LAN.
 """
 
 

@@ -15,10 +15,10 @@ from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, VifMarks
 
 DOMAIN_KEY, FORMER_KEY = "vswitchctl-domain", "vswitchctl-former"
-"""vswitchctl adds these keys to the external_ids (ovs-vswitchd.conf.db(5)) of a VM's interface.
+"""The keys that vswitchctl adds to the external_ids of a VM's interface (ovs-vswitchd.conf.db(5)).
 
-DOMAIN_KEY stores the VM's name in libvirt. FORMER_KEY stores the bridge and VLAN that libvirt chose for the
-port, so that vswitchctl can restore them later.
+DOMAIN_KEY stores the VM's name in libvirt. FORMER_KEY stores the port's original bridge and VLAN, so that
+they can be restored.
 """
 
 
@@ -65,10 +65,9 @@ def set_vif(ids: Mapping[str, str], spec: OvsPortSpec) -> dict[str, str]:
 
 
 def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> None:
-    """Take over a VM port that libvirt created, by moving the port to vswitchctl's bridge.
+    """Move a VM port that libvirt created to a bridge that vswitchctl manages.
 
-    Raises Conflict if the port does not have the VM's MAC address, or if its VLAN settings have changed since
-    the daemon read them.
+    Raises Conflict if the port has an unexpected MAC address or unexpected VLAN settings.
     """
     row.verify("external_ids")
     macs = [interface.external_ids.get("attached-mac", "").lower() for interface in row.interfaces]
@@ -90,10 +89,10 @@ def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> N
 
 
 def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
-    """Move a VM's port back to the bridge and VLAN where libvirt created it, and return that bridge.
+    """Move a port that libvirt created back to its original bridge and VLAN. Return that bridge.
 
-    Return None if libvirt did not create the port, or if that bridge or the network device is gone. The
-    caller must then delete the port.
+    Return None if the port has no original bridge to return to, or if its network device is gone. In that
+    case, the caller must delete the port.
     """
     (interface, *_) = row.interfaces
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")

@@ -1,8 +1,8 @@
-"""Assign a timeout policy to conntrack zones in Open vSwitch's database.
+"""Configure the timeouts of conntrack zones in Open vSwitch's database.
 
-The policy is stored in the tables Datapath, CT_Zone and CT_Timeout_Policy (ovs-vswitchd.conf.db(5)). A remote
-switch may lack these tables, so the daemon does not monitor them permanently. Each call reads the tables over
-a temporary connection.
+The timeouts are stored in the tables Datapath, CT_Zone and CT_Timeout_Policy (ovs-vswitchd.conf.db(5)). Some
+remote switches lack these tables. This module therefore uses its own temporary connection instead of the
+daemon's main database connection.
 """
 
 from __future__ import annotations
@@ -111,8 +111,8 @@ def _plan_transactions(
 ) -> tuple[list[list[Command]], TimeoutResult]:
     """Build one OVSDB transaction per datapath to set the timeouts of its conntrack zones.
 
-    Return the transactions and a status. The status says whether a retry is needed. It also lists the zones
-    that were skipped because another program manages them.
+    Zones that another program manages are skipped. Return the transactions and a `TimeoutResult`, which lists
+    the skipped zones and says whether the caller must retry.
     """
     transactions = []
     complete, foreign_zones = True, frozenset[int]()
@@ -149,11 +149,11 @@ class _Datapath:
     def has_lost_policy(self) -> bool:
         """Return whether ovs-vswitchd has lost the conntrack timeout policy of this datapath.
 
-        ovs-vswitchd forgets the policy when the datapath's last bridge is deleted, and does not reload
-        unchanged rows (ct_zones_reconfigure in vswitchd/bridge.c).
+        ovs-vswitchd loses the policy when the datapath's last bridge is deleted, although the policy stays in
+        the database (ct_zones_reconfigure in vswitchd/bridge.c).
 
-        vswitchctl therefore saves a list of the bridges with the policy. If all listed bridges are gone, the
-        policy counts as lost.
+        To detect this, vswitchctl records which bridges exist when it writes the policy. The result is True
+        if all of those bridges are gone.
         """
         mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
@@ -175,7 +175,7 @@ class _Datapath:
             policy = api.db_create("CT_Timeout_Policy", **columns)
             yield policy
         elif any(getattr(policy, column) != value for column, value in columns.items()):
-            # Clear the map columns before writing them, because `db_set` does not remove old keys.
+            # Clear the columns first, because `db_set` merges the new keys into the existing map.
             yield from (api.db_clear("CT_Timeout_Policy", policy.uuid, column) for column in columns)
             yield api.db_set("CT_Timeout_Policy", policy.uuid, **columns)
         if self._row is None:

@@ -35,10 +35,10 @@ def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
 
 
 def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
-    """Send requests on a new connection, and return a result or a CallRefused for each request.
+    """Send several JSON-RPC requests at once over a new connection, and return their results.
 
-    `remote` is an address such as 'unix:PATH'. All requests are sent before the first reply is read.
-    `seconds` is the timeout for each reply, measured from the previous reply. Raises CallFailed.
+    The result of a rejected request is a `CallRefused` object. `remote` is an address such as 'unix:PATH'.
+    `seconds` is the timeout for each reply. Raises CallFailed if the server does not reply.
     """
     error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_TIMEOUT_MS)
     if error:

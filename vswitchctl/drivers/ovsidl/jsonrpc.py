@@ -25,15 +25,15 @@ The value is about the buffer size of a Unix socket (net.core.wmem_default).
 
 
 class Connection(jsonrpc.Connection):  # type: ignore[misc]
-    """Sends and receives JSON-RPC messages, which follow each other without delimiters (RFC 7047 section 4).
+    """Sends and receives JSON-RPC messages over a stream (RFC 7047 section 4).
 
-    `most` limits the total number of received bytes, and 0 means no limit. The connection is closed if the
-    server exceeds the limit.
+    The argument `most` is a limit in bytes, or 0 for no limit. The connection is closed if the server sends
+    more data than that in total.
     """
 
     def __init__(self, stream: Any, most: int = 0) -> None:
         super().__init__(stream)
-        # The base class buffers its output as a string, but this class buffers bytes.
+        # Replace the base class's output buffer, which is a string, with a byte buffer.
         self.output = bytearray()
         self._most = most
         self._bytes_to_text = codecs.getincrementaldecoder("utf-8")()
@@ -141,14 +141,15 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
     def run(self) -> None:
         super().run()
         if self.rpc is not None and not isinstance(self.rpc, Connection):
-            # Replace the library's connection object with the faster version while it is still unused.
+            # The base class has just connected, so switch to the faster `Connection` class now.
             self.rpc = Connection(self.rpc.stream, self.most)
 
 
 def adopt(session: jsonrpc.Session, most: int = 0) -> Session:
-    """Replace an unused JSON-RPC session of the library `ovs` with vswitchctl's faster version.
+    """Convert a JSON-RPC session of the library `ovs` to vswitchctl's faster `Session` class.
 
-    The argument `most` is the maximum number of bytes to receive per connection, or 0 for no limit.
+    Call this function before the session connects. The argument `most` limits the bytes received per
+    connection, and 0 means no limit.
     """
     adopted = Session(session.reconnect, None, session.remotes)
     adopted.most = most

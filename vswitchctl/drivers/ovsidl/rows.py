@@ -1,8 +1,8 @@
 """Provide a faster replacement for the OVSDB row class of the library `ovs`.
 
-The library converts a value three times on every read, and builds every column's default for each received
-row. The replacement stores plain Python values, and parses a row only when it is first read. Without the
-replacement, writing and reading 10,000 ports takes about 1.7 times the processor time.
+The library's class converts each value three times per read, and creates default values for every row. It
+needs about 1.7 times as much CPU time to write and read 10,000 ports. The replacement stores plain Python
+values and parses rows on demand.
 
 This module depends on internals of `ovs`, so pyproject.toml limits the library's version.
 """
@@ -40,9 +40,10 @@ class PlainColumns(_Columns):  # type: ignore[misc]
     __slots__ = ("_received",)
 
     def __init__(self, table: Any, received: dict[str, Any]) -> None:
-        """Store a received row in serialized form, which needs only a fifth of the memory.
+        """Serialize a received row, and store it until it is first read.
 
-        The row is parsed when it is first read. The caller's dictionary is emptied to free its memory early.
+        A serialized row uses 80% less memory. This method clears the dictionary `received` to free its
+        memory.
         """
         super().__init__(table)
         self._received: bytes | None = marshal.dumps(received)
@@ -74,7 +75,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
                 dict.__setitem__(self, name, marshal.dumps(value))
             else:
                 self._take(name, value)
-        # Mark the row as parsed only now, so that other threads never read a half-parsed row.
+        # Mark the row as parsed after all columns are set, because other threads may read it.
         self._received = None
 
     def _take(self, name: str, value: Any) -> None:
@@ -84,7 +85,7 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         except _INVALID_VALUE_ERRORS:
             dict.pop(self, name, None)
             column = name if name in kinds else ""
-            # A remote server could flood the log, so log only one truncated warning per column.
+            # Warn only once per column, so that a faulty server cannot flood the log.
             if column not in refused:
                 refused.add(column)
                 LOG.warning(
@@ -134,7 +135,7 @@ _TRANSACTION_ATTRIBUTES = frozenset({"_changes", "_mutations", "_prereqs"})
 
 
 def _committed_columns(row: Any) -> PlainColumns | None:
-    """Return the columns of a row, or None if a pending transaction has modified the row."""
+    """Return the column values of a row, or None if the row has uncommitted changes."""
     attributes = row.__dict__
     data = attributes["_data"]
     untouched = attributes.get("_changes", _NOTHING) == _NOTHING and not attributes.get("_mutations")
@@ -152,7 +153,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 
     def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
         """Initialize the row. The dictionaries that track uncommitted changes are created on first use."""
-        # Set the attributes one by one, so that Python stores their names only once for all rows (PEP 412).
+        # Assign the attributes individually, so that rows share their dict keys in memory (PEP 412).
         attributes = self.__dict__
         attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
         attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
@@ -165,7 +166,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
             return super().__getattr__(name)
         try:
             value = data.plain(name)
-        except KeyError:  # The base class raises the AttributeError for an unknown column.
+        except KeyError:  # The column does not exist, so let the base class raise AttributeError.
             return super().__getattr__(name)
         kind = type(value)
         if kind is str or kind is int or kind is bool:
@@ -188,8 +189,8 @@ class QuickRow(idl.Row):  # type: ignore[misc]
     def __setattr__(self, name: str, value: Any) -> None:
         """Write a column of the row.
 
-        The library `ovs` reads the old value first to update its indexes. For speed, this method skips that
-        step if the table has no indexes.
+        The base class always reads the old value, which is needed only to update indexes. This method skips
+        the slow read for tables without indexes.
         """
         replica = self._idl
         if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
@@ -235,15 +236,15 @@ def use_quick_rows() -> None:
 class QuickParser:
     """A mixin that speeds up the OVSDB client of the library `ovs`.
 
-    New rows are parsed only when they are read. Default values, which the server omits (ovsdb-server(7)), are
-    not stored.
+    The mixin parses rows on demand. It also avoids filling in the default values that the server omits
+    (ovsdb-server(7)).
 
-    The mixin overrides two private methods of the library. If a later version renames them, the client still
-    works, but more slowly.
+    The mixin overrides two private methods of the library. If the library renames these methods, only the
+    speedup is lost.
     """
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
-        """Skip filling in a new row's default values. A default is looked up when its column is read."""
+        """Do nothing. The library would store default values here, but they are looked up on demand."""
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         if type(row._data) is PlainColumns:
@@ -256,7 +257,7 @@ class QuickParser:
             table.refused = set[str]()
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
         row.__dict__["_data"] = PlainColumns(table, row_json)
-        # A new row always counts as a change, even if all its columns have default values.
+        # The row is new, so tell the library that the data has changed.
         return True
 
 

@@ -36,10 +36,10 @@ CERTIFICATE_REMEDY = "run 'vswitchctl doctor' to find the faulty certificate and
 
 
 class Identity:
-    """Provides the TLS client credentials from `ca.crt`, `host.crt` and `host.key` in a directory.
+    """Loads the TLS client credentials `ca.crt`, `host.crt` and `host.key` from a directory.
 
-    `directory` is None if there is no certificate. `failure` explains why TLS failed on the last connection,
-    and is empty if TLS did not fail.
+    `directory` is None if the client has no certificate. `failure` holds the TLS error of the last
+    connection, if any.
     """
 
     def __init__(self, directory: Path | None) -> None:
@@ -75,11 +75,10 @@ class Identity:
         return context
 
     def check(self) -> ssl.SSLContext:
-        """Verify the client certificate, and return the TLS context for one connection.
+        """Validate the client's own certificate, and return the TLS context for one connection.
 
-        Raises UserError if the certificate files are unusable, or if the certificate has expired or is not
-        signed by the CA in ca.crt. The client checks this itself, because a server would reject the
-        certificate without giving a reason.
+        Raises UserError if the certificate is unreadable, has expired or is not signed by ca.crt. This gives
+        the user a clear error, whereas the server would reject the certificate without explanation.
         """
         # Import `cryptography` here, because the import takes 50 ms and only TLS needs it.
         from cryptography import x509
@@ -138,8 +137,7 @@ _IDENTITY: ContextVar[Identity | None] = ContextVar("identity", default=None)
 class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
     """A TLS connection for the library `ovs` that verifies the server's name.
 
-    The connection needs a client certificate. To supply the certificate, open the connection inside the
-    context manager `Identity.shown`.
+    Open the connection inside a `with identity.shown():` block, which supplies the client certificate.
     """
 
     def __init__(self, connection: Any, name: str, status: int, is_server: bool = False) -> None:
@@ -205,7 +203,7 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
             return errno.EAGAIN, b""
         except ssl.SSLZeroReturnError:
             return 0, b""
-        # With TLS 1.3, the rejection of a client certificate arrives only after the handshake.
+        # Record TLS errors on reads, because TLS 1.3 rejects client certificates after the handshake.
         except ssl.SSLError as error:
             self._note(error)
             return errno.EPROTO, b""

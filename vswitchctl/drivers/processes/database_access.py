@@ -17,19 +17,19 @@ HOST_MAY_WRITE: Final = {
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
 }
-"""The tables that hosts may write to. Each table maps to the column that holds the host name.
+"""The tables that hosts may write to, each with the column that names the owner of a row.
 
-A host may insert and delete only its own rows, and may not update rows. The common name in its certificate
-identifies the host, so rows cannot be forged.
+A host may insert and delete its own rows, but may not update any row. The host is identified by the common
+name in its TLS certificate.
 
-The OVSDB relay checks these permissions against data that may be slightly out of date. Host A could therefore
-delete a row that host B has just inserted. Host B then writes the row again.
+The OVSDB relay checks ownership in its own copy of the database, which can lag behind. A host could therefore
+delete a row that another host has just inserted. If that happens, the owner inserts the row again.
 """
 
 LISTENER: Final = "db:Listener,Root,remotes"
 """This value of --remote makes ovsdb-server read its listening address from a database row.
 
-RBAC requires this, because a role for clients cannot be set on the command line (ovsdb-server(1)).
+The same row assigns an RBAC role to the clients, which is not possible on the command line (ovsdb-server(1)).
 """
 
 _SCHEMA: Final[dict[str, Any]] = {
@@ -41,8 +41,8 @@ _SCHEMA: Final[dict[str, Any]] = {
             "isRoot": True,
         },
         "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
-        # An empty RBAC_Role table makes this configuration database read-only for clients.
-        # Clients must not edit the server's configuration, or they could change their own RBAC role.
+        # Clients must not write to this database, because they could change their own RBAC role.
+        # Defining an empty RBAC_Role table makes ovsdb-server deny all writes from clients.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
     },
 }
@@ -66,7 +66,7 @@ def grant_roles(remote: str) -> None:
 
 
 def write_listener(path: Path, target: str) -> None:
-    """Write a database file that makes ovsdb-server listen for other hosts.
+    """Write a small configuration database that tells ovsdb-server where to listen.
 
     `target` is the listening address, such as 'pssl:6641:192.0.2.1'.
     """

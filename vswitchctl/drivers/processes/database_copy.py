@@ -25,7 +25,10 @@ DATABASE: Final = "vswitchctl"
 """The name of the OVSDB database in which vswitchctl stores topologies, as defined in its schema."""
 
 STAY_CONNECTED_REQUEST: Final = ("set_db_change_aware", [True])
-"""A client sends this request to stay connected when a database is added, removed or converted."""
+"""This request tells ovsdb-server not to disconnect the client when a schema changes.
+
+The request also prevents a disconnect when a database is added or removed.
+"""
 
 Schema = Mapping[str, Any]
 Rows = dict[str, dict[str, dict[str, Any]]]

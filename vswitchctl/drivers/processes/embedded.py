@@ -1,7 +1,7 @@
-"""Run vswitchctl's database server, and a private Open vSwitch if the system does not run one.
+"""Start and stop vswitchctl's database server and, if needed, its own Open vSwitch instance.
 
-Sockets and pidfiles are stored in `run_dir`, and databases and logs in `state_dir`. Every call is idempotent
-and cleans up after a crash. Each daemon is identified by its pidfile, program name and command line.
+Sockets and pidfiles are stored in `run_dir`. Databases and logs are stored in `state_dir`. All operations are
+safe to repeat, even after a crash.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ OVS_SCHEMAS: Final = (
 
 
 def system_ovs_running(settings: Settings) -> bool:
-    """Return whether the configured Open vSwitch is running and was started outside vswitchctl.
+    """Return whether vswitchctl is configured to use an external Open vSwitch that is running.
 
-    Only a Unix socket is tested. A server at a network address is assumed to be running.
+    The function checks this by connecting to the database's Unix socket. An Open vSwitch with a TCP or TLS
+    address is assumed to be running.
     """
     remote = settings.ovs_remote
     if remote == settings.private_ovs_remote:
@@ -137,7 +138,7 @@ class Embedded:
         """
         try:
             needs_relay = self._intent.address().startswith("ssl:")
-        # Ignore an unreadable database file here, because starting the database server reports the error.
+        # Ignore an unreadable database file. The error is reported later, when the server starts.
         except (UserError, OSError, subprocess.SubprocessError):
             needs_relay = False
         return (self._intent.daemon, self._intent.gate) if needs_relay else (self._intent.daemon,)
@@ -221,12 +222,12 @@ class Embedded:
         self._vswitchd.start()
 
     def _stop_vswitchd(self) -> None:
-        """Stop ovs-vswitchd, and make it delete its datapath and network devices (`exit --cleanup`).
+        """Stop ovs-vswitchd with `exit --cleanup`, which deletes its datapath and network devices.
 
         If that command fails, stop the process with a signal.
 
-        A crashed ovs-vswitchd is restarted first, so that it can clean up. The TAP devices of the userspace
-        datapath survive a crash, and only ovs-vswitchd can identify them.
+        If ovs-vswitchd has crashed, start it again first. A crash can leave TAP devices behind, and only
+        ovs-vswitchd knows which devices to delete.
         """
         if self._vswitchd.pid is None and self._vswitchd.pidfile.exists() and self._ovs_file.exists():
             self._start_ovs()

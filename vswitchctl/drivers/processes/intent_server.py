@@ -27,7 +27,7 @@ from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 GRACE_TIMEOUT: Final = scaled(5.0)
-"""The client waits this many extra seconds for the server to report that a request has timed out."""
+"""The client's timeout is this many seconds longer than the server's, so the server can reply first."""
 
 DATABASE_CONDITION: Final = [["name", "==", DATABASE]]
 
@@ -60,9 +60,9 @@ class IntentServer:
 
     @property
     def left_file(self) -> Path:
-        """Return the path where this host archives its database file when it leaves the cluster.
+        """Return the path of the database backup that this host saves when it leaves a cluster.
 
-        While the archived file exists, vswitchctl refuses to start with a new, empty database.
+        vswitchctl refuses to create an empty database while this backup exists.
         """
         return self.file.with_name(f"{self.file.name}.left-cluster")
 
@@ -204,10 +204,12 @@ class IntentServer:
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
-        """Start the OVSDB relay through which other hosts use the database, if the cluster uses TLS.
+        """Start the OVSDB relay, which gives other hosts access to the database.
 
-        Upgrade the database schema first, because the relay's RBAC role depends on the current schema. Raises
-        UserError, or Conflict if another program uses the TCP port.
+        Do nothing if the cluster does not use TLS. The caller must upgrade the schema first, because the RBAC
+        permissions depend on it.
+
+        Raises Conflict if the TCP port is in use, and UserError on other failures.
         """
         address = self.address()
         if not address.startswith("ssl:") or self.gate.pid is not None:
@@ -282,11 +284,11 @@ class IntentServer:
         return row
 
     def wait(self, seconds: float, until: str, *rows: Mapping[str, Any]) -> bool:
-        """Wait for vswitchctl's database to reach or leave a status. Return False on a timeout.
+        """Wait until the database's status meets a condition. Return False on a timeout.
 
-        The arguments `until` and `rows` are passed to OVSDB's "wait" operation (RFC 7047 section 5.2.6). For
-        example, `wait(5, "==", {"connected": True})` waits up to 5 seconds for the database to connect to its
-        cluster. `wait(5, "==")` waits for the database to be removed.
+        `until` is the operator ("==" or "!="), and `rows` holds the values to compare (RFC 7047 section
+        5.2.6). For example, `wait(5, "==", {"connected": True})` waits up to 5 seconds for a connection to
+        the cluster. Without any rows, "==" waits until the database no longer exists.
         """
         wait = {
             "op": "wait", "table": "Database", "where": DATABASE_CONDITION,
@@ -296,7 +298,7 @@ class IntentServer:
         request = self.remote, "transact", ["_Server", wait], seconds + GRACE_TIMEOUT
         try:
             (result,) = send_request(*request)
-        # Retry once, because ovsdb-server closes new connections while a database is added or removed.
+        # Retry once, because ovsdb-server disconnects clients when it adds or removes a database.
         except Unreachable:
             (result,) = send_request(*request)
         return "error" not in result
@@ -305,9 +307,9 @@ class IntentServer:
 def check_can_listen(address: ServerAddress, *, may_come: bool = False) -> None:
     """Raise UserError or Conflict if a server cannot listen at `address`.
 
-    While the host boots, the IP address may not be configured yet. Pass `may_come=True` to allow that case.
-    ovsdb-server retries until the address appears (reconfigure_remotes in ovsdb/ovsdb-server.c, raft_run in
-    ovsdb/raft.c).
+    Pass `may_come=True` to accept an IP address that the host does not have yet, for example during boot.
+    This is safe, because ovsdb-server keeps trying to bind the address (reconfigure_remotes in
+    ovsdb/ovsdb-server.c, raft_run in ovsdb/raft.c).
     """
     family = socket.AF_INET6 if address.address.version == 6 else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as listener:

@@ -13,9 +13,9 @@ from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import write_private
 
 Entry = tuple[Schema | None, Any]
-"""A Raft log entry consists of an optional new schema and a transaction.
+"""A Raft log entry, as the pair (schema, transaction).
 
-If the entry has a schema, the transaction contains all rows of the database.
+The schema is usually None. An entry that sets a schema also contains a full copy of the database's rows.
 """
 
 
@@ -42,7 +42,7 @@ def find_log_fault(member: Path) -> str:
     failed write (raft_handle_append_entries in ovsdb/raft.c).
     """
     fault = ""
-    for _ in range(2):  # Retry a failed check, because the server may be writing to the Raft log.
+    for _ in range(2):  # Try twice, because the check can fail while the server writes the log.
         try:
             run_tool("check-cluster", str(member))
         except UserError as error:
@@ -83,7 +83,7 @@ def _read_entries(member: Path) -> list[Entry]:
     for record in _read_records(member):
         if "prev_data" in record:
             entries = {record["prev_index"]: (*record["prev_data"],)}
-        # If a log index appears again, the new entry replaces all entries from that index onward.
+        # Raft can overwrite its log, so discard old entries with the same or a higher index.
         elif "index" in record:
             while entries and next(reversed(entries)) >= record["index"]:
                 entries.popitem()

@@ -22,9 +22,9 @@ ovs-vswitchd starts slowly if it has thousands of ports.
 """
 
 NICENESS: Final = "-10"
-"""The daemons run with this nice value, as they do under ovs-ctl(8).
+"""The CPU priority (nice value) of the Open vSwitch daemons. ovs-ctl(8) uses the same value.
 
-At normal priority on a busy host, the userspace datapath would lose packets while it waits for the CPU.
+At normal priority, the userspace datapath would drop packets on a busy host.
 """
 
 _INFO_OR_DEBUG_LINE: Final = re.compile(r"^[^|]*\|[0-9]+\|[^|]*\|(INFO|DBG)\|")
@@ -64,7 +64,7 @@ class OvsDaemon:
     def start(self) -> str:
         """Start the daemon if necessary, and wait until it is ready. Raises UserError on failure.
 
-        A daemon may print errors and still start. Return the last of these errors, or ''.
+        Return the last non-fatal error that the daemon printed during startup, or '' if there was none.
         """
         if self.pid is not None:
             return ""
@@ -123,9 +123,9 @@ class OvsDaemon:
 def start_database(daemon: OvsDaemon, socket: Path) -> None:
     """Start ovsdb-server, or restart it if its socket does not accept connections. Raises UserError."""
     if daemon.pid is not None and not answers(socket):
-        daemon.stop()  # ovsdb-server must be restarted, because its socket has been deleted.
+        daemon.stop()  # Restart ovsdb-server, so that it creates its socket again.
     problem = daemon.start()
-    if not answers(socket):  # ovsdb-server keeps running even if it cannot create its socket.
+    if not answers(socket):  # Test the socket, because ovsdb-server can start without creating it.
         reason = problem or _last_problem(_read_log(daemon.log)) or "the process printed no error message"
         daemon.stop()
         raise UserError(

@@ -22,7 +22,7 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
 
     An unrelated process may have reused the PID, so the process's command line is checked too.
 
-    `root` is the root directory of the host. Set it to inspect a simulated host.
+    The pidfile and /proc are read relative to the directory `root`.
     """
     try:
         pid = int((root / pidfile.relative_to("/")).read_text())

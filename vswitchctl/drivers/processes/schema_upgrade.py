@@ -53,23 +53,23 @@ def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str
         )
         try:
             send_request(remote, "convert", [DATABASE, schema])
-        except UserError:  # Another host may have converted the database in the meantime.
+        except UserError:  # Ignore the error if another host has just upgraded the schema.
             if read_schema(remote, DATABASE).get("version") != wanted:
                 raise
         grant_roles(remote)
     elif current == wanted:
-        # Ignore errors, because a database server must be able to start while its cluster has no quorum.
-        # Any missing RBAC permissions are added the next time that the database server starts.
+        # Ignore errors, so that the database server can start even without a cluster quorum.
+        # The next start of the server will try again to add the missing RBAC permissions.
         with suppress(Unreachable, UserError):
             _complete_roles(remote)
     return current, wanted
 
 
 def _complete_roles(remote: str) -> None:
-    """Add the RBAC permissions for new tables if an interrupted schema upgrade did not write them."""
+    """Add any RBAC permissions that are missing because a schema upgrade was interrupted."""
     select = {"op": "select", "table": "RBAC_Permission", "where": [], "columns": ["table"]}
     results = send_request(remote, "transact", [DATABASE, select], ROLE_CHECK_TIMEOUT)
     tables = {row["table"] for row in results[0].get("rows", ())}
-    # If the database has no RBAC permissions yet, do nothing: creating a cluster will add them.
+    # Skip a database without any RBAC permissions. It gets them when a cluster is created.
     if tables and HOST_MAY_WRITE.keys() - tables:
         grant_roles(remote)

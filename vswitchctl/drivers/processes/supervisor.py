@@ -74,8 +74,8 @@ class Supervisor:
     def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
         """Try once to start the supervised processes that are not running.
 
-        Return an error message and the names of the processes that failed to start. Both are empty on
-        success. Pass both values to the next call, so that a repeated error is logged only once.
+        Return an error message and the names of the failed processes, or empty values on success. `known` and
+        `failed` are the results of the previous call. They prevent the same error from being logged twice.
         """
         try:
             self._servers.start(lambda daemon: None if known else self._record_restart(daemon))
@@ -104,15 +104,15 @@ class Supervisor:
             for daemon in self._servers.daemons():
                 try:
                     watched.append(os.pidfd_open(daemon.pid or 0))
-                except OSError:  # The server has already exited, or was never started.
+                except OSError:  # The process is not running, so return without waiting.
                     return self._wait((), 0)
                 stack.callback(os.close, watched[-1])
             return self._wait(watched, None)
 
     def _wait(self, processes: Iterable[int], seconds: float | None) -> bool:
-        """Wait until a process exits, `seconds` have passed or the supervisor is closed.
+        """Wait up to `seconds` for one of the processes to exit.
 
-        Return True if the supervisor was closed.
+        Return True immediately if the supervisor is shutting down.
         """
         poll = select.poll()
         for descriptor in (self._closed, *processes):

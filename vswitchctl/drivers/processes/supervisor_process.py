@@ -73,7 +73,7 @@ def main() -> None:
         for servers in Embedded(settings).servers():
             stack.enter_context(closing(Supervisor(servers, log))).start()
         os.read(stop_read, 1)
-    # Skip Python's final garbage collection, because a slow exit would delay a restart of vswitchctl.
+    # Skip Python's slow garbage collection at exit, so that vswitchctl can restart sooner.
     gc.freeze()
 
 
