@@ -92,12 +92,11 @@ def allocate_zones(
 ) -> dict[str, int]:
     """Allocate a conntrack zone for each interface with ACLs and for each router with NAT.
 
-    The current assignments (`kept`) are preserved if possible. A newly released zone is reused only as a last
-    resort, because it still contains old connections.
+    `kept` holds the current zones, which are preserved if possible. Zones that were just freed are used last,
+    because they still contain old connections.
 
-    A zone must be unique on its host, because all datapaths of a host share one connection table. `taken`
-    therefore lists the (host, zone) pairs that other topologies use. Its host names must match the result of
-    `placement`.
+    `taken` lists the (host, zone) pairs of other topologies, with hosts named as in `placement()`. These
+    zones are avoided, because all datapaths of a host share one conntrack table.
 
     The result is deterministic. Raises Conflict if all 65535 zones of a host are in use.
     """
@@ -127,8 +126,8 @@ def allocate_zones(
 def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
-    The host is the wildcard EVERYWHERE if the zone must be the same on all hosts. This applies to the
-    interfaces of VMs that can migrate, and to NAT routers. Routers are named 'routers/NAME'.
+    NAT routers and VMs that can migrate need the same zone on every host. For them, `host` is the wildcard
+    EVERYWHERE.
     """
     places = placement(topology)
     for end, interface in topology.endpoints().items():
@@ -160,11 +159,12 @@ def _allocate_host_zones(
 
 
 def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection[int]) -> dict[str, int]:
-    """Allocate a VNI for each network if the topology declares hosts.
+    """Allocate a VNI for each network, if the topology has a `hosts` section.
 
-    A network that declares no VNI keeps its current VNI from `kept`, or gets the lowest free VNI. `taken`
-    contains the VNIs of other topologies, whose tunnels may use the same datapath. The result is
-    deterministic. Raises Conflict if all 16,777,215 VNIs are in use.
+    A network gets the VNI that it declares, or else its current VNI (`kept`), or else the lowest free VNI.
+    The VNIs of other topologies (`taken`) are avoided, because topologies may share a datapath.
+
+    The result is deterministic. Raises Conflict if all 16,777,215 VNIs are in use.
     """
     if not topology.hosts:
         return {}
@@ -203,7 +203,8 @@ def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple
 class ResourceClaim(NamedTuple):
     """A resource that a topology reserves on a host, such as a device name.
 
-    `host` is a host name, HOME for the topology's default host, or EVERYWHERE for all hosts.
+    `host` is a host name or one of two constants. HOME means the topology's default host, and EVERYWHERE
+    means all hosts.
     """
 
     host: str
@@ -212,9 +213,10 @@ class ResourceClaim(NamedTuple):
 
 
 def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """Return the (host, conntrack zone) pairs in use by all topologies except the one named `but`.
+    """Return the (host, conntrack zone) pairs that other topologies use.
 
-    In the result, the host name `home` is replaced by the constant HOME.
+    `but` names the topology to leave out. `home` names its default host, which appears in the result as the
+    placeholder HOME.
     """
     zones = set()
     for stored in intent.values():
@@ -242,7 +244,7 @@ def claims(
             yield ResourceClaim(places.get(name, HOME), resource, f"nodes/{name}")
     for place, switch in remote_switches(topology).items():
         for bridge, session in switch.sessions.items():
-            # Reserve a remote bridge's name on its managing host, where bridge names must be unique.
+            # Reserve a remote bridge's name on the host that controls it, to prevent name clashes there.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
     for end, place in _zone_users(topology):
@@ -259,9 +261,9 @@ def claims(
 
 
 def underlay_claims(topology: Topology) -> Iterable[ResourceClaim]:
-    """Yield the underlay device of each host as the resource 'dev:NAME'.
+    """Yield a reservation for each host's underlay device, which carries the tunnel traffic.
 
-    Several topologies may share an underlay device if they use the device only for tunnels.
+    Several topologies may reserve the same device, as long as they all use it only for tunnels.
     """
     for name, host in topology.hosts.items():
         if host.underlay is not None:

@@ -1,12 +1,9 @@
 """Build the database rows of a changed topology, and allocate its VLAN tags, zones and meters.
 
-`edit_rows` is the fast path for small changes, such as an edit to one VM. It reuses the unchanged rows, so
-they need no comparison.
+`edit_rows` handles small changes, such as an edit to one VM. It is fast because it builds only the affected
+rows. `rebuild_rows` handles all other changes by building every row.
 
-`rebuild_rows` builds every row. It handles changes that may affect allocations or reserved resources
-elsewhere in the topology.
-
-In both cases, only the rows that differ are written to the database.
+In both cases, only the changed rows are written to the database.
 """
 
 from __future__ import annotations
@@ -71,9 +68,10 @@ def rebuild_rows(
 ) -> tuple[Part, Stored]:
     """Build all database rows of a topology, and allocate its VLAN tags, zones, VNIs and meters.
 
-    Return the rows and their in-memory form, whose generation number is still 0. If the topology is new,
-    `host` becomes its default host. `others` contains the resources that other topologies have reserved.
-    Raises Conflict and InvalidTopology.
+    `host` becomes the default host of a new topology. `others` lists the resources that other topologies use.
+
+    Return the rows and a matching `Stored` object, whose version number is not set yet. Raises Conflict and
+    InvalidTopology.
     """
     home = (old_rows.columns["home"] if old_rows is not None else "") or host
     check_claims(topology, home, others)
@@ -128,8 +126,8 @@ def edit_rows(
     Call this function only if `can_edit_rows` returns true. `topology` and `sources` must already include the
     change.
 
-    Return all rows and their in-memory form. The in-memory form still has the old generation number and the
-    old 'file:line' locations. Raises Conflict and InvalidTopology.
+    Return all rows and a matching `Stored` object. That object's version number and source locations are not
+    updated yet. Raises Conflict and InvalidTopology.
     """
     rows = replace(old_rows, parts=dict(old_rows.parts))
     after = replace(before, topology=topology, places=allocate_rules(topology, before))
@@ -176,7 +174,7 @@ def _allocate_node_numbers(
 ) -> tuple[dict[str, int], dict[str, int]]:
     """Allocate conntrack zones and meter numbers for the interfaces of one namespace or VM.
 
-    `reduced` is the topology without any other namespaces or VMs.
+    `reduced` is a copy of the topology from which all other namespaces and VMs have been removed.
     """
     endpoints, limited = reduced.endpoints(), set(reduced.limited())
     with_acls = [endpoint for endpoint, interface in endpoints.items() if interface.acls]
@@ -219,7 +217,7 @@ def _with_node(
 ) -> Part:
     """Return the topology's database rows with one node added, replaced or removed.
 
-    A new node is ordered after all existing nodes, regardless of their kind.
+    A new node is placed at the end of the topology's list of nodes.
     """
     old_node, node = old.nodes.get(name), new.nodes.get(name)
     if old_node is None:
@@ -288,9 +286,10 @@ def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[Resourc
 
 
 def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
-    """Find the database row that reserves a resource on a host, and return its key or None.
+    """Return the key of the database row that reserves `resource` on `host`, or None.
 
-    A resource has one row per host. The rows have the keys (resource, 0), (resource, 1) and so on.
+    Several hosts can reserve a resource of the same name, so the keys are numbered: (resource, 0), (resource,
+    1) and so on.
     """
     keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
     return next((key for key in keys if rows[key].columns["host"] == host), None)

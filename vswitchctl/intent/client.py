@@ -70,8 +70,8 @@ class IntentClient:
     def _read_again_after(self, seconds: float) -> None:
         """Start a timer that rereads the topologies and calls `on_change` after `seconds`.
 
-        A host may have to wait before it takes over a VM from another host. The timer makes the takeover
-        happen when the wait ends. The caller must hold the connection's lock.
+        The timer is used when a host takes over a VM from a failed host, because the takeover becomes valid
+        only after a delay. The caller must hold the connection's lock.
         """
         self._wake_times.append(time.monotonic() + seconds)
         if self._timer is None:

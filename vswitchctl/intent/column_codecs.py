@@ -24,16 +24,16 @@ class Codec:
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
     nested_keys: tuple[str, ...] = ()
-    """The fields of a nested setting that this column stores, such as a bond's 'mode' and 'lacp'.
+    """The fields that this codec stores, if the value is an object (for a bond, 'mode' and 'lacp').
 
-    Any remaining fields are stored in the column `extra_keys`.
+    The object's other fields go into the database column `extra_keys`.
     """
 
 
 def _map_of(**defaults: Any) -> Codec:
-    """Return a codec that stores a nested setting, such as a bond's options, as an OVSDB map.
+    """Return a codec that stores an object, such as a bond's options, as an OVSDB map.
 
-    Each keyword argument gives a field name and its default. Fields that equal their default are not stored.
+    `defaults` maps each field name to its default value. Only values that differ from the default are stored.
     """
 
     def encode(model: BaseModel) -> Any:
@@ -50,10 +50,10 @@ LIST = Codec(
 )
 """OVSDB has sets but no lists (RFC 7047 section 3.1), so a list is stored as a map from index to item."""
 CHOSEN = Codec(lambda value: LIST.encode(value or ()), lambda column: LIST.decode(column) or None)
-"""This codec stores the automatically assigned addresses of an interface.
+"""The codec for the IP addresses that vswitchctl assigned to an interface automatically.
 
-An empty column decodes to None, which means that the user declared all addresses. The column is also empty in
-rows that were written before schema 1.22.
+An empty column decodes to None. The column is empty if the user chose all addresses, or if the row is older
+than database schema 1.22.
 """
 MAP = Codec(dict, dict)
 TEXT = Codec(str, lambda column: column)
@@ -85,9 +85,10 @@ DEVICES = Codec(
     lambda value: value if isinstance(value, str) else " ".join(value),
     lambda column: tuple(column.split()) if " " in column else column,
 )
-"""This codec stores a list of device names as one space-separated string.
+"""The codec that stores a list of device names as one space-separated string.
 
-Device names cannot contain spaces. A single name has the same format as in older versions of vswitchctl.
+This is safe because device names contain no spaces. It is also compatible with older releases, which stored a
+single name.
 """
 OPTIONAL_DEVICES = Codec(
     lambda value: [] if value is None else [DEVICES.encode(value)],
@@ -104,17 +105,17 @@ UNLESS_FALSE = optional_with_default(True)
 UNLESS_TRUE = optional_with_default(False)
 LEARNED = optional_with_default(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
-"""This codec stores the name of the physical LAN to which an uplink is connected.
+"""The codec for the name of the physical LAN to which an uplink is connected.
 
-Before schema 1.21, the column did not exist and uplinks never shared a LAN. An empty column therefore means
-that the uplink has its own LAN (SEPARATE).
+The column is empty in rows older than database schema 1.21, when uplinks could not share a LAN. An empty
+column decodes to SEPARATE, which gives the uplink its own LAN.
 """
 
 
 def _encode_directions(value: BothWays | None) -> Any:
-    """Encode a limit as '100mbit', or as 'in=10mbit out=20mbit' if the two directions differ.
+    """Encode a rate limit as '100mbit', or as 'in=10mbit out=20mbit' if the directions differ.
 
-    The value is a string because older versions also store strings in this column.
+    Using a string keeps the database column compatible with older releases.
     """
     if value is None:
         return []

@@ -87,15 +87,14 @@ def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
 def start_confirmation_operations(
     waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int
 ) -> list[Operation]:
-    """Return the OVSDB operations that set a confirmation deadline for the topology change `fresh`.
+    """Return the OVSDB operations that give the user `seconds` to confirm a topology change.
 
-    Without confirmation within `seconds`, the topology is rolled back to its last confirmed version. If an
-    earlier change is still unconfirmed (`waiting`), the new deadline replaces the old deadline, and a
-    rollback undoes both changes.
+    After that time, the topology is rolled back to its last confirmed version. `fresh` is the new change.
+    `waiting` is an earlier unconfirmed change, if any, which then shares the new deadline.
     """
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:
-        refuse_unconfirmed(waiting)  # The history must not lose the version needed for the rollback.
+        refuse_unconfirmed(waiting)  # Refuse, or the rollback target would drop out of the history.
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
         "until": int((time.time() + seconds) * 1000),
@@ -107,9 +106,9 @@ def start_confirmation_operations(
 
 
 def end_confirmation_operations(waiting: Unconfirmed | None, topology: str) -> list[Operation]:
-    """Return the operations that delete the pending confirmation of a topology.
+    """Return the OVSDB operations that delete the record of an unconfirmed topology change.
 
-    The operations fail if another client has changed the confirmation in the meantime.
+    The operations fail if another client has modified the record in the meantime.
     """
     where = [["topology", "==", topology]]
     operations: list[Operation] = [{"op": "delete", "table": CONFIRMATION, "where": where}]

@@ -305,10 +305,10 @@ class IntentConnection(Client):
         )
 
     def refusal(self, txn: Any) -> VswitchctlError:
-        """Return an error that explains why the server rejected a transaction, if a retry may succeed.
+        """Convert a failed database transaction into an exception.
 
-        If a retry cannot succeed, the error is raised instead. That error is Forbidden if this host may not
-        write the rows, and otherwise ApplyError or InternalError.
+        If the failure is temporary, return the exception so that the caller can retry. If the failure is
+        permanent, raise the exception (Forbidden, ApplyError or InternalError).
         """
         if txn.commit() != txn.ERROR:
             return ApplyError("another client changed the intent database at the same time", "try again")

@@ -33,10 +33,10 @@ from vswitchctl.model.views.api_requests import ACTING
 
 
 class DeleteTopologyCommand(IntentCommand):
-    """Deletes a topology, and returns its last version number (generation).
+    """A database command that deletes a topology and returns its last version number.
 
-    The command deletes the Topology row, and ovsdb-server then deletes the rows that are no longer
-    referenced. The change history keeps a copy of the topology. Raises NotFound and Conflict.
+    The command deletes only the Topology row, and ovsdb-server garbage-collects the child rows. The change
+    history keeps a copy of the topology. Raises NotFound and Conflict.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class DeleteTopologyCommand(IntentCommand):
             self._replica.past(self._name),
         )
         if part is None and self._tried:
-            return  # An earlier attempt deleted the topology, but the server's reply was lost.
+            return  # This is a retry after a lost reply, and the topology is already deleted.
         if part is None:
             raise unknown_topology(self._name)
         generation = part.columns["generation"]

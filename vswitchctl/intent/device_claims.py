@@ -23,7 +23,7 @@ class Claims(dict[tuple[str, str], Part]):
     def zones(self, home: str) -> set[tuple[str, int]]:
         """Return the reserved conntrack zones as (host, zone) pairs.
 
-        `home` is a topology's default host. In the result, the constant HOME stands for that host.
+        The host named `home`, which is the topology's default host, is returned as the placeholder HOME.
         """
         return {(HOME if host == home else host, zone) for host, zone in self._of("zone")}
 

@@ -17,10 +17,9 @@ from vswitchctl.intent.tables import Table
 
 @cache
 def keys_without_column(table: Table) -> dict[str, Any]:
-    """Return the names of the settings that have no column in a database table.
+    """Return the fields of a table's pydantic model that have no database column.
 
-    Nested settings, such as the options under `log`, are checked individually. The result has the format of
-    the `include` argument of pydantic's `model_dump`.
+    Fields of nested models are included. The result can be passed to `model_dump(include=...)`.
     """
     stored_elsewhere = {*table.constant, *table.in_parent, *(held.attribute for held in table.holds)}
     keys: dict[str, Any] = {}

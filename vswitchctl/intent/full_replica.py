@@ -28,7 +28,7 @@ LOAD_TIMEOUT = scaled(120.0)
 
 
 READ_METHODS = frozenset({"read", "migrations"})
-"""The read methods that fall back to this host's topologies if the full database is unavailable."""
+"""The names of the methods that return only this host's data if the full database is unavailable."""
 
 WRITE_METHODS = frozenset({"write", "write_entities"})
 """The methods that write a topology, and then wait until the local replica has the change."""
@@ -40,10 +40,10 @@ class FullReplica:
     def __init__(
         self, own: IntentDatabase, connect: Callable[[], IntentDatabase], idle: float = IDLE_TIMEOUT
     ) -> None:
-        """Create the proxy. The full database is not loaded until it is needed.
+        """Create the proxy without loading the full database yet.
 
-        `own` is the replica that contains only this host's topologies. Each write waits until `own` has
-        received the change.
+        `own` is the daemon's partial replica, which holds only this host's topologies. A write through the
+        proxy returns only after `own` has received the change.
         """
         self._own = own
         self._connect = connect
@@ -78,7 +78,7 @@ class FullReplica:
         return call
 
     def _seen(self, stored: Stored) -> Stored:
-        """Wait until this host's own replica has the written topology, so the next reconcile pass sees it."""
+        """Wait until a topology write has reached the local replica, from which this host is configured."""
         if stored.concerns(self._own.host):
             self._own.wait_until(
                 lambda replicated: replicated is not None and replicated.generation >= stored.generation,
@@ -101,14 +101,14 @@ class FullReplica:
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:
             hosts = dict(database.hosts())
-        # Take this host's database ID from the replica that configures this host (`_own`).
-        # The replica of the whole database may be connected to a different server.
+        # For this host, report the ID of the database from which it reads its own configuration.
+        # Do not use the full replica's database ID, which may come from a different server.
         if self._own.host in hosts:
             hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
         return hosts
 
     def close(self) -> None:
-        """Close the full replica. Later calls raise Unreachable."""
+        """Close the connection that replicates the whole database. Later requests raise Unreachable."""
         with self._lock:
             self._closed = True
             database, self._full_replica = self._full_replica, None
@@ -119,7 +119,7 @@ class FullReplica:
 
     @contextmanager
     def _known(self) -> Iterator[IntentDatabase]:
-        """Provide a replica of all topologies if possible, or else of only this host's topologies."""
+        """Yield a client for the whole database, or for this host's cached data during an outage."""
         with self._use_full_replica() as database:
             yield self._own if self._own.cut_off and not database.loaded else database
 
@@ -163,7 +163,8 @@ class FullReplica:
 
 
 Database = IntentDatabase | FullReplica
-"""A database client that can access every topology.
+"""The type of a database client that can access every topology.
 
-A standalone host uses `IntentDatabase` directly, because its replica already contains all topologies.
+A standalone host already replicates all topologies, so it uses a plain `IntentDatabase` and needs no
+`FullReplica`.
 """

@@ -1,12 +1,11 @@
-"""Represent the history of a topology as a chain of JSON merge patches (RFC 7396).
+"""Store the history of a topology as a chain of JSON merge patches (RFC 7396).
 
-Each old version (generation) is stored as a patch against the next newer version. The size of a patch depends
-on the change and not on the size of the topology. To restore a version, start with the current topology and
-apply the patches from newest to oldest.
+Each patch turns one version into the previous version. To restore an old version, start with the current
+topology and apply the patches from newest to oldest.
 
-Patches work on a `Form`, which is a topology as plain dictionaries. All objects, including links, are keyed
-by name, so a patch contains only the differences. JSON objects are unordered, so a patch also records the
-order of the names if merging would produce the wrong order.
+Patches apply to a `Form`, which is a topology converted to plain dictionaries. Objects are keyed by name, so
+a small change produces a small patch. A merge patch cannot reorder keys, so the order is stored separately if
+needed.
 """
 
 from __future__ import annotations
@@ -50,9 +49,9 @@ therefore uses at most about 10 MB of a daemon's memory.
 """
 
 MAX_DESTROYED_HISTORIES: Final = 20
-"""Only this many of the most recently destroyed topologies keep their history.
+"""The maximum number of deleted topologies whose history is kept. The oldest history goes first.
 
-Each such history stores a complete topology document.
+The limit saves space, because each of these histories contains a full copy of its topology.
 """
 
 NOUNS: Final = {
@@ -62,9 +61,9 @@ NOUNS: Final = {
 }  # fmt: skip
 
 MAX_SOURCE_LOOKUPS: Final = 1000
-"""The threshold above which a topology's 'file:line' locations are copied into a dictionary.
+"""The maximum number of source locations ('file:line') to look up one by one.
 
-For many lookups, creating the dictionary is faster than finding each location separately.
+For more lookups, it is faster to copy all locations into a dictionary first.
 """
 
 MAX_SUMMARY_ITEMS: Final = 4
@@ -72,10 +71,10 @@ MAX_SUMMARY_ITEMS: Final = 4
 
 
 def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
-    """Convert a topology to plain dictionaries to which JSON patches can be applied.
+    """Convert a topology to plain dictionaries to which JSON merge patches can be applied.
 
-    `sources` gives the file and line of each object. Links between the same two endpoints are distinguished
-    by their order. If an uplink does not set `lan`, an empty string is stored.
+    `sources` gives the file and line of each object. The list of links becomes a dictionary with a unique
+    name for each link.
     """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if topology.links:
@@ -89,7 +88,7 @@ def form_of(topology: Topology, sources: Mapping[str, str]) -> Form:
 def outline_of(topology: Topology) -> Form:
     """Return only the networks, nodes and links of a topology, as a dictionary.
 
-    These sections are enough to record the creation of the topology in the change history.
+    The history entry for a newly created topology needs no other data.
     """
     sections = {"networks": topology.networks, "nodes": topology.nodes, "links": topology.links}
     return {"topology": sections, "sources": {}}
@@ -98,10 +97,10 @@ def outline_of(topology: Topology) -> Form:
 def forms_of(
     change: ChangeSet, before: Stored, after: Topology, ordered: Collection[str] = SECTIONS
 ) -> tuple[Form, Form]:
-    """Return two dictionaries with the old and the new values of a topology's changed objects.
+    """Return two dictionaries that hold a topology's changed objects before and after a change.
 
-    `ordered` lists topology sections, such as 'nodes'. These sections also include the names of unchanged
-    objects, so that an undo can restore the original order.
+    `ordered` names the sections, such as 'nodes', whose order an undo must restore. In those sections, the
+    dictionaries also list the names of the unchanged objects.
     """
     return (
         _reduced_form(change, before.topology, _old_sources(change, before), ordered),
@@ -126,8 +125,8 @@ def _reduced_form(
             continue
         changed = {name: entities[name] for name in change.entities.get(section, ()) if name in entities}
         dumped = form_of(ChangeSet({section: changed}).applied(empty), {})["topology"].get(section, {})
-        # Represent each unchanged object by the placeholder True, to record the order of the objects.
-        # A placeholder never changes, so it never appears in a patch.
+        # To record the order of the objects, add each unchanged object with the dummy value True.
+        # Dummy values are equal in the old and new version, so they never appear in a patch.
         placeholders = dict.fromkeys(entities, True) if section in ordered else {}
         form["topology"][section] = placeholders | dict(zip(changed, dumped.values(), strict=True))
     return form
@@ -147,9 +146,9 @@ def document_of(form: Form) -> tuple[Topology, dict[str, str]]:
 
 
 def _with_lan(node: Form) -> Form:
-    """Convert the `lan` setting of an uplink from its stored format. Other nodes are unchanged.
+    """Decode the `lan` setting of a stored node, if the node is an uplink.
 
-    Uplinks had no `lan` setting before schema 1.21. Each of those older uplinks gets its own LAN.
+    An uplink stored before database schema 1.21 has no `lan` setting, and is treated as having its own LAN.
     """
     return {**node, "lan": node.get("lan", SEPARATE) or None} if node["kind"] == "uplink" else node
 
@@ -225,7 +224,7 @@ def _apply_merge_patch(target: Any, patch: Any) -> Any:
 def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Patch:
     """Return the patch that undoes a topology change.
 
-    Create `old` and `new` with `forms_of`, and pass the same value of `ordered` to both functions.
+    `old` and `new` must come from a call of `forms_of` with the same `ordered` argument.
     """
     patch = create_patch(new, old)
     incomplete = {f"topology/{section}" for section in SECTIONS if section not in ordered}
@@ -234,10 +233,9 @@ def undo_patch(old: Form, new: Form, ordered: Collection[str] = SECTIONS) -> Pat
 
 
 def adapt_patch_to_sources(former: Patch, change: ChangeSet, before: Stored) -> Patch:
-    """Extend the undo patch `former` so that it also restores the old 'file:line' locations.
+    """Update the undo patch `former` after an edit that changed only file names or line numbers.
 
-    This is needed after an edit that only moves definitions within the topology files. `before` is the
-    topology before that edit.
+    The updated patch also restores the old source locations. `before` is the topology before the edit.
     """
     if former["merge"].get("sources", {}) is None:
         return former
@@ -306,8 +304,7 @@ def _describe_action(section: str, names: Iterable[str], what: str) -> Iterator[
 def entity_summary(change: ChangeSet, before: Topology) -> str:
     """Summarize a change to a single ACL, group or node, for example 'node web3 added'.
 
-    Changed links are ignored. Return '' unless the change affects exactly one object and no top-level
-    setting.
+    Return '' if anything else has changed too, apart from links.
     """
     changed = [
         (section, name, entity)

@@ -14,16 +14,15 @@ from vswitchctl.intent.tables import GENERATION, HISTORY
 from vswitchctl.model.state.intent import Generation, GenerationKind
 
 UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
-"""The summary shown for a topology change that an older vswitchctl made without recording history."""
+"""The placeholder text for a history entry whose details an older vswitchctl did not record."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredHistory:
     """The stored history of a topology.
 
-    `latest` is the number of the last generation. `destroyed` is the Unix time in milliseconds at which the
-    topology was destroyed, or 0 if the topology exists. `rows` maps consecutive generation numbers to their
-    rows, in ascending order.
+    `latest` is the newest version number. `rows` maps each version number to its database row, oldest first.
+    `destroyed` is the topology's deletion time in Unix milliseconds, or 0 if the topology still exists.
     """
 
     row: Any
@@ -146,9 +145,10 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
 
 
 def replace_patch_operations(past: StoredHistory, back: Patch) -> list[Operation]:
-    """Return the OVSDB operations that replace the latest undo patch in a topology's history.
+    """Return the OVSDB operations that replace the newest undo patch in a topology's history.
 
-    The patch must be replaced if the stored topology changes without getting a new version number.
+    That patch applies to the current version, so it must be replaced when the current version is edited in
+    place.
     """
     former = past.rows.get(past.latest - 1)
     if former is None:

@@ -1,13 +1,12 @@
 """Resolve conflicts between hosts that claim the same VM, address, name or conntrack zone.
 
-Each VM belongs to one host, called its holder. A host becomes the holder by locking the VM in the database,
-or through a handover from the previous holder (see `member_notes.py`).
+Each VM is owned by one host, which the code calls the holder. A host gains ownership by locking the VM in the
+database, or through a handover from the previous owner (see `member_notes.py`).
 
-If the holder fails, another host claims the VM by writing a lower sequence number in `Member.since`. The
-claim takes effect after TAKEOVER_TIMEOUT, unless the holder disputes it.
+Each claim has a sequence number (`Member.since`). To take over a VM from a failed owner, a host writes a
+lower number than the owner's. The takeover succeeds unless the owner objects within TAKEOVER_TIMEOUT.
 
-Older versions of vswitchctl write no locks. If a VM has no lock, the host with the lowest sequence number
-wins.
+Older releases of vswitchctl write no locks. If a VM has no lock, the claim with the lowest number wins.
 """
 
 from __future__ import annotations
@@ -31,20 +30,19 @@ TAKEOVER_TIMEOUT = scaled(10.0)
 
 _PENALTIES = {NAME: 1, ZONE: 1, MAC: 4, ADDRESS: 8}
 _NOT_IN_TOPOLOGY, _NOT_THE_HOLDER = 1 << 10, 1 << 11
-"""The penalties that rank two conflicting VM NICs. The NIC with the lower total wins.
+"""Penalty points that decide a conflict between two VM NICs. The NIC with fewer points wins.
 
-A NIC is penalized for using another VM's name, address or conntrack zone, or for being reported by the wrong
-host. `topology/members.py` rejects the losing NIC.
+A NIC gets points if it uses another VM's name, address or conntrack zone, or if the host that reports it does
+not own the VM. `topology/members.py` rejects the losing NIC.
 """
 
 _ABOVE_ANY_SINCE = 1 << 64
 
 
 class Takeover(NamedTuple):
-    """An attempt by one host to take over a VM from another host that seems to have failed.
+    """An attempt by `host` to take over a VM from its owner, `holder`, which seems to have failed.
 
-    `holder` is the VM's current owner, and `host` wants to become the owner. The current owner has a limited
-    time to object. That time starts again if the owner changes.
+    The owner has a limited time to object. If the VM gets a different owner, the timer restarts.
     """
 
     topology: str
@@ -55,11 +53,10 @@ class Takeover(NamedTuple):
 
 
 class TakeoverClock:
-    """Tracks how long a host must wait before it may take over a VM from a failed host.
+    """Tracks the waiting period before a host may take over a VM from a failed host.
 
-    The wait starts when this daemon first sees the takeover attempt. The clock then calls
-    `wake_after(seconds)` to schedule a check at the end of the wait. Callers must hold the database
-    connection's lock.
+    The period starts when this daemon first sees the takeover attempt. The callback `wake_after` must
+    schedule a new check for the end of the period. Callers must hold the database connection's lock.
     """
 
     def __init__(self) -> None:
@@ -70,15 +67,15 @@ class TakeoverClock:
     def begin_round(self) -> None:
         """Discard the timers of VM takeovers that are no longer pending.
 
-        A takeover counts as pending if it was passed to `due_at` since the last call of this method.
+        A timer is kept only if `due_at` has queried it since the previous call of this method.
         """
         self._previous, self._due = self._due, {}
 
     def due_at(self, takeover: Takeover) -> float:
-        """Return the monotonic time at which the takeover of a VM takes effect unless it is disputed.
+        """Return the monotonic time at which a host's attempt to take over a VM becomes valid.
 
-        Takeovers that already exist when the daemon starts take effect immediately. A restart of the daemon
-        therefore does not interrupt a recovered VM.
+        Attempts that the daemon finds at startup are valid immediately. Otherwise, restarting the daemon
+        would interrupt a VM that has already been taken over.
         """
         if takeover not in self._due:
             if self._previous is None or takeover in self._previous:
@@ -92,9 +89,8 @@ class TakeoverClock:
 class Claims:
     """Validates the VM NICs that hosts report for a topology, and resolves conflicts between them.
 
-    `hosts` lists the hosts that may report NICs. An empty list allows every host.
-
-    `local_nics` contains all VM NICs on this host. It is used to detect false reports from other hosts.
+    If `hosts` is not empty, only those hosts may report NICs. Reports from other hosts are compared with this
+    host's own NICs (`local_nics`) to detect impersonation.
     """
 
     def __init__(
@@ -127,8 +123,8 @@ class Claims:
     def members(self) -> tuple[Member, ...]:
         """Return the VM NICs to add to the topology.
 
-        Conflicts between NICs are later decided by the lowest `since` value. This method therefore raises
-        `since` for each NIC that should lose.
+        If two NICs conflict, the NIC with the lower sequence number (`since`) wins. Penalized NICs are
+        returned with a much higher number, so that they lose.
         """
         return tuple(
             row._replace(since=row.since + penalty * _ABOVE_ANY_SINCE) if penalty else row
@@ -160,9 +156,9 @@ class Claims:
         return not self._hosts or host in self._hosts
 
     def _rank_hosts(self, rows: Sequence[Member], holder: str) -> None:
-        """Lower the priority of a VM's NICs unless they were reported by the VM's owner, host `holder`.
+        """Rank the hosts' reports about one VM's NICs, preferring the host that owns the VM (`holder`).
 
-        Another host may add a NIC to the VM only after the VM has migrated to that host.
+        A NIC that only another host reports is ignored, unless the VM has migrated to that host.
         """
         held = {row.mac: row for row in rows if row.host == holder}
         for row in rows:
@@ -184,7 +180,7 @@ class Claims:
             )
 
     def _destinations(self, row: Member) -> set[str]:
-        """Return the hosts to which a VM has migrated since it left `row.host`."""
+        """Follow a VM's chain of migrations from `row.host`, and return every destination host."""
         targets = {move.host: move.to for move in self._moves if move.node == row.name}
         hosts, host = set[str](), row.host
         while host in targets:
@@ -193,9 +189,9 @@ class Claims:
         return hosts
 
     def _rank_conflicts(self) -> None:
-        """Lower the priority of NICs that use an address, name or conntrack zone reserved by another VM.
+        """Penalize each NIC that uses another VM's reserved address, name or conntrack zone.
 
-        A reservation is ignored if its VM no longer uses the reserved value.
+        There is no penalty if the other VM has stopped using the reserved value.
         """
         users = defaultdict[str, list[Member]](list)
         for row in self._penalties if self._notes.locks else ():
@@ -227,14 +223,14 @@ class Claims:
 
 
 def earliest_since(rows: Iterable[Member]) -> dict[str, int]:
-    """Return the lowest sequence number (`Member.since`) that each host has reported in `rows`."""
+    """Map each host to the lowest sequence number (`since`) among the VM NICs that it reports."""
     return {row.host: row.since for row in sorted(rows, key=lambda row: -row.since)}
 
 
 def nic_identities(rows: Iterable[Member]) -> dict[tuple[str, str], Member]:
-    """Index the rows by (domain UUID, MAC address) and by (domain name, MAC address).
+    """Index VM NICs both by (VM UUID, MAC address) and by (VM name, MAC address).
 
-    Both keys are needed because a topology can refer to a libvirt domain by UUID or by name.
+    Both keys are needed because a topology can refer to a VM by UUID or by name.
     """
     return {(domain.lower(), row.mac): row for row in rows for domain in (row.domain, row.name)}
 

@@ -122,7 +122,7 @@ def addresses(subject: Subject) -> Iterator[Issue]:
         return
     occupied = _OccupiedAddresses(subject)
     for network, names in shared.items():
-        # Tracking each address separately is cheap, because a NAT pool has at most MAX_POOL addresses.
+        # Record the router that uses each address. NAT pools are small, so this dictionary stays small.
         owners: dict[int, str] = {}
         for name in names:
             router, keys = topology.routers[name], dict[int, str]()
@@ -262,10 +262,10 @@ def _check_address_range(
 
 
 def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
-    """Warn if an endpoint outside a NAT router cannot reach the networks behind the router.
+    """Warn about endpoints in a NAT router's outside network that cannot reach its inside networks.
 
-    This happens if the endpoint's host has no uplink to the router's outside network. Only hosts with an
-    uplink to that network track the NAT connections.
+    NAT runs only on hosts with an uplink to the outside network, so the warning applies to endpoints on any
+    other host.
     """
     shared = group_routers_by_outside_network(subject.topology)
     if not shared or not subject.topology.hosts:

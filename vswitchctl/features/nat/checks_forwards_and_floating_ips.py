@@ -56,8 +56,7 @@ def check_targets(subject: Subject) -> Iterator[Issue]:
 def _repeated_references(subject: Subject, name: str, router: Router) -> Iterator[Issue]:
     """Report an error if two floating IPs may point to the same VM NIC.
 
-    This check covers VMs that are attached through a libvirt network instead of being declared in the
-    topology file.
+    Only VMs in libvirt networks are checked here, and not the VMs that the topology file declares.
     """
     earlier = defaultdict[tuple[str, str], dict[str, str]](dict)
     for address, text in router.floating.items():
@@ -172,7 +171,7 @@ def _check_forwards(subject: Subject, name: str, router: Router) -> Iterator[Iss
             continue
         first, last = forward.ports
         port_ranges = ranges_by_address.setdefault((address, forward.protocol), [])
-        # The list of port ranges is sorted and has no overlaps, so one comparison finds a clash.
+        # The stored port ranges are sorted and disjoint, so check only the nearest range for overlap.
         position = bisect_right(port_ranges, last, key=itemgetter(0))
         clash = port_ranges[position - 1] if position else None
         if clash is not None and first <= clash[1]:

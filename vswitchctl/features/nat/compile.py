@@ -1,6 +1,7 @@
 """Compile the NAT configuration of each bridge on this host.
 
-The result depends on the available kernel modules, and on whether this host is the active gateway host.
+The configuration depends on the available kernel modules, and on whether this host is the active or a standby
+NAT gateway.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from vswitchctl.model.switch import LanGateway, SwitchNat
 
 @step(forwarding_plan, attached_outer_hops)
 def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]) -> list[MacLocation]:
-    """Return static MAC table entries for the upstream next hops of NAT routers.
+    """Return static MAC table entries that direct outbound packets to the bridge that performs NAT.
 
-    The entries steer outbound packets to the bridge that performs NAT.
+    The entries are for the MAC addresses of the NAT routers' upstream next hops.
     """
     locations = []
     for network, hops in outer.items():
@@ -55,9 +56,9 @@ def _nats(
     gateways: Mapping[str, Sequence[LanGateway]],
     missing: Mapping[str, frozenset[str]],
 ) -> dict[str, tuple[SwitchNat, ...]]:
-    """Return the NAT routers of each bridge.
+    """Return the NAT routers of each bridge, each marked as active or standby on this host.
 
-    If several hosts share the outside LAN, only the active gateway host uses a router's NAT address pool.
+    Only an active router may use its pool of NAT addresses.
     """
     active_tags = {gateway.tag for gateway in chain.from_iterable(gateways.values()) if gateway.answers}
     return {

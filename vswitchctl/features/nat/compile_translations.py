@@ -54,9 +54,9 @@ class OuterHop(NamedTuple):
 
 
 def outer_hops(topology: Topology, network: str) -> Iterator[OuterHop]:
-    """Yield the next hops of all NAT routers in an outside network.
+    """Yield the upstream next hops of the NAT routers whose outside network is `network`.
 
-    An external next hop, such as a physical router, is yielded once for each uplink of the network.
+    A next hop on the physical LAN is yielded once for each uplink to that LAN.
     """
     names = group_routers_by_outside_network(topology).get(network, ())
     ends = _endpoints_by_address(topology, network) if names else {}
@@ -99,9 +99,9 @@ class LanAddresses(NamedTuple):
 
 
 class NatPlan:
-    """The compiled NAT rules of all routers, without OpenFlow port numbers.
+    """The compiled NAT rules of all routers. OpenFlow port numbers are filled in later.
 
-    `here` lists the names of this host's bridges.
+    The argument `here` lists the bridges on the local host.
     """
 
     def __init__(
@@ -234,9 +234,10 @@ def _inside_prefixes(
 
 
 def _split_at_gateways(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
-    """Split an address range around the gateway addresses, which have their own routing flows.
+    """Split an IP address range so that each gateway address becomes a range of its own.
 
-    For example, a gateway at .5 splits the range .1-.9 into .1-.4, .5 and .6-.9.
+    For example, a gateway at .5 splits .1-.9 into .1-.4, .5 and .6-.9. Gateway addresses are separated
+    because they have their own routing flows.
     """
     first = addresses.first
     for gateway in sorted(address for address in gateways if address in addresses):
@@ -256,9 +257,9 @@ def _assign_hosts(
     paths: Mapping[str, Forwarding],
     here: Collection[str],
 ) -> SwitchNat:
-    """Assign each floating IP of a router to a host, and return the updated router.
+    """Choose the host that translates each floating IP of a router, and return the updated router.
 
-    The assignment is needed only if several hosts connect the router to the same physical LAN.
+    The choice matters only if several hosts have an uplink to the same physical LAN.
     """
     lans = links.lans.get(network, {})
     declared = topology.routers[router.owner.entity.removeprefix("routers/")]
@@ -322,7 +323,7 @@ def nat_plan(plan: ForwardingPlan, zones: Mapping[str, int]) -> NatPlan:
 
 @step(forwarding_plan)
 def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
-    """Map each outside network to its NAT next hops, omitting next hops without a link to a switch."""
+    """Return the upstream next hops of NAT routers by network. Skip next hops that are not connected."""
     return {
         network: [
             hop for hop in outer_hops(plan.topology, network) if hop.end in plan.paths[network].attached

@@ -88,7 +88,7 @@ class ExhaustedPorts:
         }
         now = self._clock()
         with self._lock:
-            # The first call only records the counters, because the drops that they show may be old.
+            # On the first call, use the drop counters as a baseline, so that old drops are not reported.
             previous_drops = dropped if self._dropped is None else self._dropped
             self._since |= {
                 owner: now for owner, count in dropped.items() if count > previous_drops.get(owner, 0)

@@ -1,7 +1,8 @@
 """Monitor whether the source NAT of each router can accept new connections.
 
-The kernel datapath and the userspace datapath both report a full conntrack zone. Port exhaustion is visible
-only through dropped connections. Only the userspace datapath counts those drops (`openflow_apps/nat/app.py`).
+New connections fail if the router's conntrack zone is full or if no NAT port is free. A full zone is detected
+on any datapath. A lack of ports is detected from drop counters, which work only on the userspace datapath
+(`openflow_apps/nat/app.py`).
 """
 
 from __future__ import annotations
@@ -40,10 +41,9 @@ MIN_CONNECTIONS: Final = 256
 """A router with fewer connections than this cannot have run out of NAT ports."""
 
 REMAINING_SHARE: Final = 0.9
-"""A full NAT pool has recovered when its connection count falls below this fraction of its peak.
+"""The fraction of its peak connection count below which an exhausted NAT pool counts as recovered.
 
-The peak is measured while the pool is dropping connections. A pause in the drops does not prove a recovery,
-because clients wait between retries.
+The absence of new drops is not enough to show recovery, because clients may only be waiting to retry.
 """
 
 
@@ -64,10 +64,10 @@ class NatJudge:
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """The peak connection count of each router that is dropping connections.
+        """The peak connection count of each overloaded NAT router, used to detect when the load falls.
 
-        The peak is used to detect when the router recovers. If a router hit its connection limit, the limit
-        is used instead, and the value here is 0.
+        The value is 0 for a router that has reached its connection limit, because the load is then compared
+        with that limit.
         """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
@@ -101,10 +101,10 @@ class NatJudge:
         )
 
     def _drops_continue(self, owner: Owner, usage: NatUsage, at_limit: bool) -> bool:
-        """Return whether the router probably still drops new NAT connections.
+        """Return whether the router is probably still dropping new NAT connections.
 
-        A recent drop is sufficient evidence. Because clients back off between retries, an older drop also
-        counts while the connection count stays near its peak.
+        The result is true after a recent drop. It stays true while the connection count is near its peak,
+        because clients may only be waiting to retry.
         """
         if usage.drop_age is None:
             self._peaks.pop(owner, None)
@@ -141,8 +141,8 @@ class NatObserver:
         drop_ages = self._exhausted_ports.drop_ages()
         appctl = self._sources.appctl
         limits = [read_zone_limits(datapath, appctl) for datapath in bridge_by_datapath(bridges)]
-        # Open vSwitch counts the connections of a conntrack zone only if the zone has a limit.
-        # With a single tenant, zones have no limits, so use the count of the whole conntrack table.
+        # Open vSwitch reports no connection count for a conntrack zone without a limit.
+        # Unlimited zones occur only with a single tenant, so fall back to the total connection count.
         needs_total = drop_ages and "netdev" in bridge_by_datapath(bridges)
         total = ZoneCount(ZoneLimits("netdev", appctl).total() if needs_total else 0, 0)
         for router in routers:

@@ -22,8 +22,8 @@ class Candidate(NamedTuple):
 class SharedRouter(NamedTuple):
     """A NAT router that can fail over between hosts.
 
-    `order` lists the hosts by priority. The first live host performs source NAT and port forwarding.
-    `floating` lists the floating IPs that are always translated on the same host as their target.
+    `order` lists the hosts by priority, and the first live host performs NAT. The floating IPs in `floating`
+    are an exception: each is translated on the host where its target endpoint runs.
     """
 
     name: str
@@ -53,12 +53,10 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
 
 
 def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """Return the host from which to copy NAT connections, or '' if this host needs no copy.
+    """Return the host from which `host` should copy NAT connections, or '' if no copy is needed.
 
-    The first standby host copies from the active gateway host. Other standby hosts copy nothing.
-
-    `taken` means that this host has just become active. It then copies from the host that it replaces, which
-    is the next live host in `order`.
+    Normally, only the first standby host copies connections, and it copies them from the active host. If
+    `taken` is true, `host` has just become active and copies from the host that it replaces.
     """
     position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
     if position is None:

@@ -24,8 +24,8 @@ from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_D
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
 """The OpenFlow tables whose counters provide the NAT metrics.
 
-Table nat_out_done is needed to count the packets that found no free NAT port. A known drawback is that the
-metrics count the first packet of an outbound FTP or TFTP connection twice.
+NAT_OUT_DONE counts the packets that are dropped because no NAT port is free. As a side effect of including
+that table, the first packet of an outbound FTP or TFTP connection is counted twice.
 """
 
 DROPPED = "dropped"
@@ -36,9 +36,9 @@ _KINDS = (
     (FORWARD_RULE, "forward"),
     (FLOATING_RULE, "floating"),
 )
-"""The first rule number of each kind of NAT, in descending order.
+"""A table for finding a flow's kind of NAT from the rule number in the flow's cookie.
 
-A flow's cookie contains a rule number, so this table shows which kind of NAT the flow performs.
+Each kind has a range of rule numbers. The entries are (start of range, kind), with the highest range first.
 """
 
 

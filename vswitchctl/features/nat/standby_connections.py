@@ -40,15 +40,15 @@ COPY_INTERVAL = 5.0
 """NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
 
 TCP_REFRESH_INTERVAL = 60.0
-"""The standby host rewrites its copies of TCP conntrack entries at this interval, in seconds.
+"""The seconds between refreshes of the TCP conntrack entries on a standby NAT host.
 
-The active host sends only changes. Without the rewrite, a copied entry would expire after a day, or be lost
-when ovs-vswitchd restarts.
+The active host does not resend unchanged entries. Without a refresh, the standby host would lose them after a
+day or when ovs-vswitchd restarts.
 """
 
 
 class _Copy(NamedTuple):
-    """The connections of a router, as last copied from the host `source`."""
+    """A snapshot of one router's NAT connections, copied from another host (`source`)."""
 
     source: str
     reading: str = ""
@@ -85,8 +85,8 @@ class NatStandby(Worker, Watcher):
         settled, needs_retry, is_standby = set[Owner](), False, False
         for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
-            # When a standby host becomes active, it uses the NAT connections that it has already copied.
-            # Copying again from another standby host could bring in older data.
+            # On a failover, fetch the NAT connections only if this host has no copy yet.
+            # Keep an existing copy, because another standby host may have older data.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
@@ -96,8 +96,8 @@ class NatStandby(Worker, Watcher):
                 self._copies.pop(owner, None)
                 needs_retry |= not done
                 # Mark a failover as complete only after the NAT connections have been copied.
-                # A newly started host must wait for a heartbeat to learn which host to copy from.
-                # The lowest-priority host has no host to copy from, so it completes a failover at once.
+                # If no peer has sent a heartbeat yet, keep waiting for a peer to copy the connections from.
+                # Do not wait on the lowest-priority host, which has no standby host to copy from.
                 if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
                     settled.add(owner)
             is_standby |= bool(source) and not is_active
@@ -163,7 +163,10 @@ class NatStandby(Worker, Watcher):
 
 
 def _refresh(table: Conntrack, owner: Owner, zone: int, copy: _Copy) -> _Copy:
-    """Rewrite the copied connections if a refresh is due. This resets timeouts and restores lost entries."""
+    """Periodically write the copied NAT connections to conntrack again, so that they do not expire.
+
+    This also restores entries that conntrack has lost.
+    """
     now = time.monotonic()
     if now >= copy.tcp_refresh_at:
         for reason, count in table.inject(zone, copy.connections).items():

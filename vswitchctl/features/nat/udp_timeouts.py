@@ -27,10 +27,9 @@ Polling is necessary because the daemon is not notified if another program chang
 
 
 def zones_with_nat(intent: Intent, host: str) -> set[int]:
-    """Return the conntrack zones of this host's topologies that use NAT.
+    """Return the conntrack zones that need a longer UDP timeout because their topology uses NAT.
 
-    These zones need a longer UDP timeout. The zones of VMs on other hosts are included, so that the timeout
-    is already set if a VM migrates here.
+    The zones of VMs on other hosts are included, because those VMs may migrate to this host.
     """
     return {
         zone
@@ -54,7 +53,7 @@ class NatTimeouts(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the UDP timeout worker each time the daemon has reconciled the host."""
-        if pass_changes.flows:  # A bridge may be new, so check the UDP timeouts now.
+        if pass_changes.flows:  # Recheck the timeouts now, because changed flows may mean a new bridge.
             self._next_check = 0.0
         self.wake()
 

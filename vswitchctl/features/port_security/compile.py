@@ -38,10 +38,10 @@ def port_security(end: Endpoint) -> PortSecurity | None:
 def _prefixes_by_mac(
     interface: Interface, own_mac: int, own: list[Range] | None
 ) -> Mapping[int, list[Range] | None]:
-    """Map each permitted source MAC address of an interface to its permitted source IP prefixes.
+    """Map each source MAC address that an interface may use to the IP prefixes allowed with it.
 
-    A MAC address that maps to None may use any IP address. `own` lists the interface's declared IP addresses,
-    or is None if none are declared.
+    None in place of the prefixes allows any IP address. `own` lists the interface's configured IP addresses,
+    if it has any.
     """
     sources: dict[int, list[Range] | None] = {own_mac: own}
     for pair in interface.allowed:
@@ -53,9 +53,9 @@ def _prefixes_by_mac(
 
 
 def _build_allowed_source(mac: int, ranges: list[Range] | None, own: Iterable[Range]) -> AllowedSource:
-    """Build the port security entry that permits one source MAC address with the IP prefixes `ranges`.
+    """Build a port security entry that allows packets from `mac` with a source IP in `ranges`.
 
-    `own` lists the IP addresses of the interface itself.
+    `own` lists the IP addresses that are configured on the interface.
     """
     if ranges is None:
         return AllowedSource(mac, (), (), any_address=True)

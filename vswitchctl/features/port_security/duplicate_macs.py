@@ -50,15 +50,15 @@ class DuplicateMac(NamedTuple):
 
 
 def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMac]:
-    """Yield the MAC addresses of endpoints that a second device also uses.
+    """Yield each case in which another device uses the MAC address of an endpoint.
 
-    `views` contains the MAC addresses that the bridges have learned or that port security has blocked.
+    `views` lists the MAC addresses seen on the bridges, including addresses that port security blocked.
     """
 
     @cache
     def places(topology: str) -> dict[tuple[str, str], tuple[str, str]]:
         """Map each (network, MAC address) of a topology to its interface and the interface's bridge."""
-        if topology not in intent:  # The topology may have been destroyed since its MAC tables were read.
+        if topology not in intent:  # Skip a topology that was deleted after its MAC tables were read.
             return {}
         document = intent[topology].topology
         attached = wires(document).attached
@@ -69,16 +69,16 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
 
     for view in views:
         end, bridge = places(view.topology).get((view.network, view.mac), ("", ""))
-        # Ignore MAC table entries that were learned on a bridge other than the endpoint's bridge.
-        # An entry on another bridge may date from before the endpoint was added or moved.
+        # Report a learned MAC address as a duplicate only if it is on the endpoint's own bridge.
+        # Other bridges may have stale MAC table entries from before the endpoint was added or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):
             yield DuplicateMac(end, view, intent[view.topology].source(f"interfaces/{end}"))
 
 
 def findings(duplicates: Iterable[DuplicateMac], others: Iterable[FindingView]) -> Iterator[FindingView]:
-    """Yield a warning for `vswitchctl doctor` about each duplicate MAC address.
+    """Yield a `vswitchctl doctor` warning for each duplicate MAC address.
 
-    `others` contains the existing warnings, so that no address is reported twice.
+    Skip an address if one of the existing warnings (`others`) already mentions it.
     """
     reported_text = " ".join(finding.found for finding in others if finding.check == CHECK)
     for duplicate in duplicates:

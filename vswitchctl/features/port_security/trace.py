@@ -71,7 +71,7 @@ def _wrong_mac_or_claim(fields: Headers, source: Sender) -> str:
 
 
 def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str = "") -> str:
-    if field not in fields:  # The kernel datapath omits header fields that no flow examined.
+    if field not in fields:  # Use a generic message if the kernel datapath did not report the address.
         return f"endpoint {source.end} may not send from this IP address"
     if claimed_in:
         reason = f"endpoint {source.end} may not claim IP address {fields[field]} in {claimed_in}"
@@ -107,9 +107,9 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
 
 
 def _is_none_of(field: str, fields: Headers, macs: Sequence[str]) -> bool:
-    """Return whether a header field contains a MAC address that is not in `macs`.
+    """Return whether the packet has the given MAC address field and the field matches none of `macs`.
 
-    The field's value may have a mask. The result is False if the packet lacks the field.
+    The comparison respects a bit mask in the field's value.
     """
     return field in fields and not any(
         compatible(

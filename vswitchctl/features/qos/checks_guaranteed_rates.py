@@ -29,8 +29,8 @@ queues.
 def may_be_kernel(bridge: Bridge) -> bool:
     """Return whether a bridge might run on the kernel datapath.
 
-    With 'datapath: auto', the actual datapath depends on the host. `features/qos/plan.py` therefore repeats
-    the check on the host.
+    A bridge with 'datapath: auto' counts, because each host chooses the datapath later.
+    `features/qos/plan.py` checks the host's actual choice.
     """
     return bridge.datapath != "netdev"
 

@@ -127,10 +127,10 @@ def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> l
 def _links_to_limits(
     plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
-    """Find the ports that may flood frames towards a rate-limited endpoint on another bridge.
+    """Return the inter-switch ports on which flooded frames may travel to a rate-limited receiver.
 
-    Only inbound rate limits count. The result maps each affected (bridge, network) pair to all of its ports
-    that flood to other switches.
+    The result is keyed by (bridge, network). It has an entry only if the network has an endpoint with an
+    inbound rate limit on a different bridge.
     """
     if not receivers:
         return {}

@@ -31,11 +31,10 @@ DEFAULT_QUEUE = 0
 
 
 def queue_number(number: int) -> int:
-    """Return the QoS queue ID for the packets that an interface sends.
+    """Convert an interface's meter number into the ID of the QoS queue for the packets that it sends.
 
-    `number` is the interface's zero-based meter number. The queue ID is the same on every egress port. The
-    highest ID is 16,384, which is below the kernel datapath's limit of 61,440 queues
-    (dpif_netlink_queue_to_priority).
+    The interface uses this queue ID on every egress port. IDs go up to 16,384, which is within the kernel
+    datapath's limit of 61,440 queues (dpif_netlink_queue_to_priority).
     """
     return DEFAULT_QUEUE + 1 + number
 

@@ -1,11 +1,10 @@
 """Find the ports that need QoS queues, and the rate that each port guarantees to each sender.
 
-A guaranteed rate (`min_rate`) applies where packets leave the kernel datapath through a bottleneck. The
-bottlenecks are uplinks, and interfaces whose `max_rate` is enforced by a queue.
+Queues enforce a guaranteed rate (`min_rate`) at the bottleneck ports of the kernel datapath. These ports are
+the uplinks and the interfaces that use a queue for their `max_rate`.
 
-The kernel preserves a packet's queue (its priority) across patch ports, but not across veth pairs or tunnels.
-A port therefore guarantees rates only to senders on its own bridge or on bridges that patch ports connect to
-it.
+A packet loses its queue assignment when it crosses a veth pair or a tunnel. A guarantee therefore works only
+if the sender and the port are on the same bridge, or on bridges joined by patch ports.
 """
 
 from __future__ import annotations
@@ -24,7 +23,10 @@ NO_QUEUES_REASON = (
     "datapath. The userspace datapath does not keep traffic in separate queues, so congestion on one port "
     "causes packet loss on other ports"
 )
-"""`tests/dataplane/test_mechanisms.py` demonstrates why queues fail on the userspace datapath."""
+"""The error text for QoS queues on the userspace datapath, where queues do not work.
+
+`tests/dataplane/test_mechanisms.py` demonstrates the problem.
+"""
 
 NO_QUEUES_REMEDY = (
     "to use queues, run 'modprobe openvswitch' and set 'datapath' to 'auto' or 'system'. To work without "

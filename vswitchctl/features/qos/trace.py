@@ -59,7 +59,7 @@ def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
     return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
 
 
-# The tables for packet/s limits are omitted, because the trace shows packet/s and bit/s limits together.
+# The packet/s tables need no hook, because the bit/s tables' trace output covers both limits.
 HOOKS = TraceHooks(
     stages=(StageDefinition("switch", (STORM, UNKNOWN_STORM, QOS_FROM, QOS_TO), _limit_stages),)
 )

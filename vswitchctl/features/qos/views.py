@@ -29,9 +29,9 @@ METER_SLOT_KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
-"""The (direction, kind of limit) of each meter of a port, ordered by meter ID.
+"""What each of a port's meters limits, as (direction, kind of limit), in the order of meter IDs.
 
-'out' is traffic that the endpoint sends, and 'in' is traffic that it receives. The order must match
+The direction 'out' means sent by the endpoint, and 'in' means received by the endpoint. The order must match
 `openflow_apps/qos/app.py`.
 """
 
@@ -165,7 +165,7 @@ class QosCounterService:
         queues = tuple(queue for name in bridges for queue in self._loop.at(name).ovs.queues([name]))
         counts: dict[str, Mapping[tuple[int, int], QueueCount]] = {}
         for name in {queue.port.bridge for queue in queues if queue.number is not None or queue.config}:
-            # The request for queue statistics fails if the kernel has no queue counters for a device.
+            # Ignore a failed request, which happens if the kernel has no queue counters for a device.
             with suppress(ApplyError):
                 counts[name] = self._loop.at(name).openflow.queue_counts(name)
         return queue_views(names, queues, counts)

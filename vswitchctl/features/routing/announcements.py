@@ -1,15 +1,13 @@
 """Announce the IP addresses that a topology change has moved to another MAC address.
 
 The announcements are gratuitous ARP packets and unsolicited neighbour advertisements. Without them,
-neighbours would use the old MAC address until their cache entry expires. That takes 45 s on Linux and hours
-on routers.
+neighbours would keep the old MAC address cached, for 45 s on Linux and for hours on routers.
 
-Each daemon installs its flows first, and then sends the announcements directly to its own ports. No
-announcement crosses a link between bridges. Live migrations are handled in `migration/arrived_vms.py`.
+Each daemon sends the announcements after it has installed its flows. It sends them only to its own ports, and
+never across links between bridges. For live migrations, see `migration/arrived_vms.py`.
 
-The outside address of a NAT router is also announced when the address is new, when an uplink comes up, and
-when the daemon starts. If several hosts share a LAN, only the host that translates the address may announce
-it. The OpenFlow table lan_to enforces this rule.
+A NAT address is also announced when it is added, when an uplink comes up, and when the daemon starts. The
+OpenFlow table lan_to ensures that only the host that translates the address announces it on the LAN.
 """
 
 from __future__ import annotations
@@ -118,10 +116,9 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
         """Yield the IP addresses that a topology change has moved to another MAC address or bridge.
 
-        The first version of a topology on this host yields nothing.
-
-        A VM migration only updates the cached location of the VM. With an outdated location, the old host
-        could announce the VM's address again and attract its traffic.
+        Yield nothing for a new topology or for a VM migration. A migrated VM's new location is still
+        recorded. Otherwise, this host could later announce the address of a VM that has left, and attract its
+        traffic.
         """
         cached = self._known.get(name)
         if cached is not None and _has_same_layout(cached.stored, stored):
@@ -135,9 +132,10 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         self._known[name] = _CachedTopology(stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current})
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
-        """Return the outside NAT addresses that must be announced.
+        """Return the external NAT addresses that need a new announcement, such as a gratuitous ARP.
 
-        An address is included if it is new, was reassigned, or has different uplinks since the previous call.
+        An address needs an announcement if it is new, or if its purpose or its uplinks have changed since the
+        last call.
         """
         topology = stored.topology
         former = self._outer.pop(topology.name, {})
@@ -150,7 +148,7 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
 
 
 def _generations(last: Pass) -> dict[str, int]:
-    """Return the version (generation) of each topology that is fully or partly applied on this host."""
+    """Map the name of each topology on this host to the version that the host last tried to apply."""
     return {name: outcome.generation for name, outcome in last.outcomes.items() if not outcome.gone}
 
 
@@ -160,9 +158,10 @@ def _port_states(last: Pass) -> object:
 
 
 def _host_ports(stored: Stored, last: Pass) -> Mapping[tuple[str, str], int]:
-    """Return the OpenFlow ports that connect the host's own network stack to the bridges.
+    """Return the OpenFlow port numbers of the ports between the bridges and the host's own IP stack.
 
-    These ports exist for uplinks that set `shared_with_host`. The keys are (bridge, endpoint name).
+    Each uplink with the setting `shared_with_host` has these ports. The result is keyed by (bridge, endpoint
+    name).
     """
     numbers = {} if last.ovs is None else last.ovs.ofports
     return {

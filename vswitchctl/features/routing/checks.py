@@ -327,10 +327,10 @@ def _check_next_hop_location(
 def _check_next_hop_port_security(
     subject: Subject, route: RouterRoute, end: str, path: Path
 ) -> Iterator[Issue]:
-    """Warn if port security would drop the replies that a next hop forwards.
+    """Warn if port security would drop the return traffic of a static route.
 
-    Forwarded replies have source addresses in the route's destination prefix. The next hop's interface must
-    therefore permit that prefix in its `allowed` list.
+    For example, with a route to 10.9.0.0/24 via a VM, the VM forwards replies from 10.9.0.0/24. The VM's
+    interface must list that prefix under `allowed`.
     """
     network, _, group = end.partition("/")
     interface = (
@@ -354,7 +354,7 @@ def check_router_connectivity(subject: Subject) -> Iterator[Issue]:
     for name, router in subject.topology.routers.items():
         entries = subject.wires.entries[name]
         backbone = subject.partitions.backbone
-        # Directly linked Open vSwitch bridges reach the same networks, so check one bridge per group.
+        # Linked Open vSwitch bridges all reach the same networks, so check only one of them.
         bridges = {backbone[bridge]: bridge for bridge in sorted(entries, reverse=True)}
         for number, network in enumerate(router.networks):
             if network in subject.topology.networks:

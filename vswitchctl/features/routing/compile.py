@@ -32,9 +32,9 @@ def _set_gateways(networks: SwitchNetworks, routing: RouterPlan) -> None:
 
 @step(forwarding_plan, _routing)
 def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocation]:
-    """Return the static MAC table entries for the next hops behind uplinks.
+    """Return static MAC table entries for external next hops, such as physical routers.
 
-    A bridge that resolves a next hop with ARP or neighbour discovery gets no static entry for that next hop.
+    An entry is left out on bridges that find the next hop themselves with ARP or neighbour discovery.
     """
     locations = []
     for network, hops in routing.outside_hops.items():

@@ -117,9 +117,9 @@ class NextHopProbes:
                 yield from (replace(probe, bridge=name) for name in sorted(entries & self._plan.site.bridges))
 
     def _sources(self, probe: NextHopProbe) -> Iterator[FloatingSource]:
-        """Yield the MAC addresses that may reply when a virtual IP (VRRP) is probed.
+        """Yield the MAC addresses from which a reply to a probe of a virtual IP (VRRP) may come.
 
-        The daemon detects a reply by watching the flow counters for these MAC addresses.
+        To detect the reply, the daemon watches the counters of the flows that match these addresses.
         """
         if probe.learned is not None:
             return

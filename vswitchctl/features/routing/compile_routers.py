@@ -34,7 +34,7 @@ EntryBridges = frozenset[str]
 
 
 class RouterPlan:
-    """The routers of a topology, the MACs of their gateways, and their next hops behind uplinks."""
+    """The compiled routers of a topology, with their gateway MAC addresses and external next hops."""
 
     def __init__(self, plan: ForwardingPlan) -> None:
         self.routers = switch_routers(plan.topology, plan.tags, plan.links)
@@ -73,9 +73,9 @@ def switch_routers(
 
 
 def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
-    """Return a copy of the router that enforces the given MTUs on its networks and routes.
+    """Return a copy of the router with MTU limits set on its networks and routes.
 
-    `mtus` maps VLAN tags to MTUs. It lists only the networks that could receive oversized packets.
+    `mtus` maps a network's VLAN tag to its MTU. Networks that are not listed get no limit.
     """
     if mtus.keys().isdisjoint({item.tag for item in router.networks} | {item.tag for item in router.routes}):
         return router
@@ -87,10 +87,9 @@ def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
 class OutsideHop(NamedTuple):
     """A next hop on a physical LAN, and one uplink that leads to it.
 
-    If the topology declares the next hop's MAC address, `mac` holds that address and `asked` is None.
-
-    Otherwise, `mac` is a placeholder, and `asked` holds the values for an ARP request or neighbour
-    solicitation: (IP version, next hop IP address, gateway IP address).
+    `asked` is None if the topology declares the next hop's MAC address. Otherwise `mac` is only a
+    placeholder, and the bridge must use ARP or neighbour discovery. For that request, `asked` holds (IP
+    version, next hop address, gateway address).
     """
 
     mac: int
@@ -259,8 +258,8 @@ def _compile_routes(
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
 
-    `macs` contains the MAC addresses of the next hops, keyed by (VLAN tag, IP version, IP address). The value
-    is 0 if the next hop is a virtual IP.
+    `macs` maps each next hop, given as (VLAN tag, IP version, IP address), to its MAC address. A virtual IP
+    has no fixed MAC address, so it maps to 0.
     """
     for number, route in enumerate(router.routes, 1):
         network = next_hop_network(topology, router, route)

@@ -53,7 +53,7 @@ def _network_interfaces(topology: Topology, network: str) -> list[tuple[str, Int
 
 def _shared_addresses(members: list[tuple[str, Interface]]) -> Iterator[tuple[str, str]]:
     """Yield (interface, IP address) for each address that another interface is also allowed to use."""
-    # Many NICs can have the same allowed IP range. Group them to test each range only once.
+    # Group the interfaces by allowed IP range, so that each distinct range is tested only once.
     users = defaultdict[Range, set[str]](set)
     for end, interface in members:
         for pair in interface.allowed:
@@ -80,7 +80,7 @@ def _virtual_ip_ranges(
     declared = {ip_interface(text).ip for _, interface in members for text in interface.ip}
     for ip_range in ranges:
         if ip_range.prefixlen == ip_range.max_prefixlen and ip_range.network_address in declared:
-            # The loop above has already handled the addresses that are assigned to an interface.
+            # Skip an interface's own address, which the previous loop has already handled.
             continue
         gateway = next(gateway for subnet, gateway in subnets.items() if subnet.overlaps(ip_range))
         prefix = int(ip_range.network_address), ip_range.prefixlen
@@ -88,9 +88,9 @@ def _virtual_ip_ranges(
 
 
 def _virtual_ip_sources(topology: Topology, network: str, tag: int) -> Iterator[FloatingSource]:
-    """Yield the (MAC address, virtual IP prefix) pairs that interfaces may use as source addresses.
+    """Yield each (MAC address, virtual IP prefix) pair from which an interface may send packets.
 
-    A regular interface address is treated as a virtual IP if another interface is also allowed to use it.
+    An interface's own IP address counts as a virtual IP if a second interface may use it too.
     """
     subnets, members = routed_subnets(topology.networks[network]), _network_interfaces(topology, network)
     gateway = mac_number(topology.gateway_mac(network))

@@ -11,15 +11,15 @@ from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.routing import networks_of
 
 MAX_ROUTE_COPIES = 30_000
-"""The maximum number of duplicated static routes on one host.
+"""The maximum number of extra copies of static routes on one host.
 
-A router's routes are installed on each of its bridges. For example, 10 routes on 3 bridges count as 20
-duplicates.
+Each bridge of a router needs all of its routes. For example, 10 routes on 3 bridges are 10 originals and 20
+extra copies.
 """
 
 
 def _measure_route_copies(topology: Topology) -> Usage:
-    """Count the copies of static routes on each host, and return the highest count."""
+    """Return the largest number of static routes that any one host duplicates across its bridges."""
     routers = {name: router for name, router in topology.routers.items() if router.routes}
     if not routers:
         return Usage()

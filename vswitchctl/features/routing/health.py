@@ -26,15 +26,14 @@ def observe_next_hops(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[He
 
     def openflow_of(bridge: str) -> OpenFlowDriver:
         openflow = loop.at(bridge).openflow
-        # Fail at once, because the driver would wait several seconds for an OpenFlow session.
+        # Check the OpenFlow connection first, to avoid waiting seconds for a disconnected bridge.
         if not openflow.connected(bridge):
             raise Unreachable(f"bridge {bridge} has no OpenFlow session")
         return openflow
 
     probes = snapshot.last_pass.desired.next_hop_probes
     replied, errors = probe_next_hops([probe for probe in probes if _can_send(probe)], openflow_of)
-    # A topology change or a migration may have moved a next hop during the probes.
-    # Ignore a missing reply if the probe was sent to the next hop's old port.
+    # Ignore an unanswered probe if the next hop has since moved, for example in a VM migration.
     current = set(loop.snapshot().last_pass.desired.next_hop_probes)
     valid = [probe for probe in probes if probe in current or address_of(probe) in replied]
     return judge_next_hops(snapshot, valid, replied, errors)

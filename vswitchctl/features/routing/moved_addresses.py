@@ -44,10 +44,10 @@ class Holder(NamedTuple):
 
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
-    """Yield the gateway addresses and NAT addresses in the outside networks of NAT routers.
+    """Yield (address, purpose) for each IP address that a NAT router uses in its outside network.
 
-    Each address has a label: 'gateway', 'ROUTER/TARGET' for a floating IP, or 'ROUTER/' for any other NAT
-    address.
+    The purpose is 'gateway' for a gateway address, '<router>/<target>' for a floating IP, and '<router>/' for
+    any other NAT address.
     """
     for network, names in group_routers_by_outside_network(topology).items():
         for gateway in routed_subnets(topology.networks[network]).values():
@@ -115,10 +115,10 @@ class AnnouncementPorts:
         self._networks: dict[str, Forwarding] = {}
 
     def of(self, network: str, holder: Holder) -> Iterator[tuple[str, list[int]]]:
-        """Yield (local bridge, output ports) for sending a gratuitous ARP or neighbour advertisement.
+        """Yield the local (bridge, ports) on which to send a gratuitous ARP or neighbour advertisement.
 
-        `holder` is the interface or gateway that owns the announced IP address. The port that leads to the
-        owner is skipped. Bridges that cannot reach the owner are skipped too.
+        `holder` is the interface or gateway that owns the announced IP address. Nothing is sent back towards
+        `holder`, or on a bridge that cannot reach `holder`.
         """
         paths = self._networks.get(network)
         if paths is None:
@@ -131,8 +131,7 @@ class AnnouncementPorts:
                 continue
             receivers = [end for end, switch in paths.attached.items() if switch == bridge]
             if holder.outer:
-                # Announce a NAT address only on bridges with an uplink to the LAN.
-                # Without an uplink, a bridge cannot deliver frames to the host that performs NAT.
+                # Skip bridges without a LAN uplink, because they cannot deliver traffic to the NAT address.
                 lans = self._wires.lans.get(network)
                 if lans and lans.keys().isdisjoint(receivers):
                     continue

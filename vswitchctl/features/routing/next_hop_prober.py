@@ -53,10 +53,10 @@ class _BridgeProbes:
         self._openflow.send_frames(self._bridge, dict.fromkeys(map(request, self.waiting)))
 
     def replied(self) -> set[Address]:
-        """Return the next hops that have replied since probing began, and whose MAC the bridge knows."""
+        """Return the next hops that have replied to a probe and have a known MAC address."""
         packets, cookies = self._read()
-        # A flow's packet counter is reset if the daemon replaces the flow.
-        # Any changed nonzero counter proves a new packet, even if the counter has decreased.
+        # A flow's packet counter restarts at 0 when the daemon replaces the flow.
+        # Treat any change to a nonzero packet count as a reply, even a decrease.
         counted = {key for key, count in packets.items() if count not in (0, self._packets_before.get(key))}
         return {
             address_of(probe)

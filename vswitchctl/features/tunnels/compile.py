@@ -35,9 +35,9 @@ class Tunnel(NamedTuple):
 
 
 def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
-    """Yield each tunnel that terminates on the given host or remote switch.
+    """Yield each tunnel that ends on `host`, which names a host or a remote switch.
 
-    `here` is the topology, reduced to the nodes on that host or switch.
+    `here` is the part of the topology that runs on `host`.
     """
     places, peer_ends = placement(topology), _group_tunnel_ends(topology)
     addresses = tunnel_addresses(topology)
@@ -68,10 +68,9 @@ def tunnel_ends_of(
 ) -> TunnelEnds | None:
     """Return the underlay configuration for a host's tunnels, or None if there is nothing to set up.
 
-    Userspace tunnels always need configuration. `in_userspace` names the bridges on the userspace datapath.
-
-    Kernel tunnels work on any device that has the tunnel IP address. For these tunnels, a device is
-    configured only if the topology names it under `underlay`.
+    `in_userspace` lists the bridges on the userspace datapath, whose tunnels always need an underlay
+    configuration. Kernel tunnels need only the tunnel IP address on some device, so they are configured only
+    if the host's `underlay` setting is present.
     """
     host = topology.hosts[name]
     userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]

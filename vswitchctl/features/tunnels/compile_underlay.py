@@ -95,11 +95,10 @@ def _add_underlay_device(
 ) -> None:
     """Add the bridge, addresses and routes of an underlay device to the desired state.
 
-    The bridge copies the device's MAC address, because other hosts resolve the tunnel IP address to that MAC
-    address.
+    The bridge gets the device's MAC address, because other hosts send their tunnel packets to that address.
 
-    Nothing is added if all tunnels use the kernel datapath and their IP addresses were configured outside
-    vswitchctl.
+    Kernel tunnels need no bridge. If their IP addresses were configured outside vswitchctl, they need nothing
+    at all.
     """
     bridge, owner = underlay_bridge(device), sharing[0].owner
     userspace_ends = [end for end in sharing if needs_bridge(end)]
@@ -123,7 +122,7 @@ def _add_underlay_device(
 
 
 def _merge_routes(routes: Iterable[Sequence[RouteSpec]]) -> frozenset[RouteSpec]:
-    """Return one route to each remote tunnel endpoint. If topologies disagree, the first topology wins."""
+    """Merge several lists of routes. If a destination is in several lists, the first list wins."""
     return frozenset({route.to: route for group in reversed(list(routes)) for route in group}.values())
 
 

@@ -81,9 +81,9 @@ def diagnose_own_end(
 
 
 def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosis | None:
-    """Report a fault if a host's tunnel address is not on its declared underlay device.
+    """Report a fault if a host's tunnel IP address is not on the device that `underlay` names.
 
-    This check applies only to hosts that use the userspace datapath.
+    Only the userspace datapath has this requirement.
     """
     if device == host.underlay:
         return None

@@ -64,7 +64,8 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
                 yield _error(stored, peer, MTU_CHECK, fault)
             elif echo is not None and echo.whole:
                 full_sized += 1
-            elif echo is not None:  # Without a daemon, the recorded state of the tunnels may be outdated.
+            # Warn about the failed ping, because the stored tunnel status may be stale.
+            elif echo is not None:
                 fault = Diagnosis(
                     f"host {peer} does not reply to pings at {address}",
                     "Check that the host runs, and that its firewall allows pings.",
@@ -76,7 +77,7 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 
 
 def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> Diagnosis | None:
-    """Return the diagnosis of the tunnels to a host if a daemon has reported them as failed."""
+    """Explain why the tunnels to `peer` are down, or return None if no failure has been recorded."""
     places = placement(stored.topology)
     dead = [pair for pair in sorted(stored.failed) if set(map(places.get, pair)) == {facts.host, peer}]
     ports = [end.port for end in tunnel_ends(stored.topology) if dead and end.bridge in dead[0]]

@@ -29,9 +29,9 @@ class HostTunnels(NamedTuple):
 
 
 def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> HostTunnels:
-    """Describe the packets that this host's userspace datapath decapsulates.
+    """Describe the tunnel packets that this host's userspace datapath decapsulates.
 
-    `ends` must contain the tunnel endpoints of all topologies, because the topologies share the datapath.
+    All topologies share that datapath, so `ends` must list the tunnel endpoints of every topology.
     """
     userspace_ends = (end for end in ends if end.udp_ports and end.device in devices)
     ends_with_mac = [(end, mac) for end in userspace_ends if (mac := devices[end.device].mac)]
@@ -41,7 +41,7 @@ def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> H
         for end, mac in ends_with_mac
         for port in end.udp_ports
     }
-    # Compare MAC addresses to also find the parent of a VLAN device, which has the same MAC address.
+    # Match devices by MAC address, so that a VLAN device's parent device is included too.
     inlets = frozenset(peer for device in devices.values() if device.mac in macs for peer in device.peers)
     return HostTunnels(tuple(sorted(packets)), inlets)
 

@@ -34,9 +34,9 @@ from vswitchctl.time_scale import scaled
 from vswitchctl.topology.graph.mtu import TUNNEL_OVERHEAD
 
 MTU_CAUSE: Final = "underlay-mtu"
-"""The root cause ID under which all underlay MTU faults are reported together.
+"""The ID that groups all underlay MTU faults into one problem in the health report.
 
-The faults are grouped because one misconfigured device affects many pairs of hosts.
+A single misconfigured device can cause these faults between many pairs of hosts.
 """
 
 LATE_PEER_TIMEOUT: Final = scaled(2.0)
@@ -78,9 +78,10 @@ class TunnelGroup:
         return min(hosts[end].mtu for end in ends) if all(end in hosts for end in ends) else 0
 
     def read_bfd(self, ovs: ObservedOvs | None, overdue: Collection[PortKey]) -> None:
-        """Classify the tunnel ports that BFD reports as down into failed and starting ports.
+        """Update the lists `failed` and `starting` from the BFD state of the tunnel ports.
 
-        A port that has never been up counts as failed only if it is listed in `overdue`.
+        A port is starting if it has never been up. A port has failed if it went down, or if it took too long
+        to come up (it is in `overdue`).
         """
         self.is_known = ovs is not None
         down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
@@ -152,9 +153,9 @@ class TunnelObserver:
 
 
 def _may_come_up(groups: Sequence[TunnelGroup], replies: Mapping[str, PingResult]) -> bool:
-    """Return whether it is worth waiting for a failed tunnel to come up.
+    """Return whether any tunnel that is down may simply be slow to start.
 
-    A tunnel may still be starting if it has never been up and its peer replies to pings.
+    This is assumed if the tunnel has never been up, but the remote host replies to pings.
     """
     return any(
         not set(group.failed).isdisjoint(group.starting)
