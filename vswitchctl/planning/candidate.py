@@ -24,13 +24,12 @@ _REMEDY = "report this error as a bug. The bug is in vswitchctl or in an install
 def compile_candidate(
     loop: LoopHandle, candidate: Stored, ovs: ObservedOvs, netlink: ObservedNetlink
 ) -> DesiredState:
-    """Compute the devices and flows that this host would need for the proposed topology `candidate`.
+    """Compute the devices and flows that this host would need for a proposed topology.
 
-    The caller must pause the reconcile loop. The OpenFlow port numbers of new ports are predicted. Unchanged
-    flows come from a cache, so the run time depends on the size of the change.
+    Pause the reconcile loop before calling this function. New ports do not exist yet, so their flows use
+    predicted port numbers. Unchanged flows come from a cache.
 
-    Raises InternalError if the proposed topology does not compile, or if it breaks a topology that compiled
-    before.
+    Raises InternalError if the proposal causes a compiler error, either in itself or in another topology.
     """
     stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
     current = stored.get(candidate.topology.name)

@@ -1,8 +1,10 @@
 """Track a topology change until every affected host has reported success or failure.
 
-Each host writes a status row to the shared database. A host that has not reported yet counts as still
-running. To track the removal of a topology, a status row is created for the host, and the host deletes the
-row when it has finished.
+Each host reports its result in a status row of the shared database. Until then, the change counts as in
+progress on that host.
+
+If a topology is deleted, each host is first given a status row. The host deletes its row to show that it has
+finished cleaning up.
 """
 
 from __future__ import annotations
@@ -82,9 +84,9 @@ class ClusterOperations:
         )
 
     def is_here_alone(self, operation_id: str) -> bool:
-        """Check whether an operation affects only the local host.
+        """Check whether an operation, such as an apply, affects only the local host.
 
-        If so, reading its progress never blocks, and the operation is complete as soon as this host finishes.
+        A local operation does not wait for other hosts, and its progress can be read without blocking.
         """
         return operation_id not in self._spread
 

@@ -121,10 +121,10 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
 
 
 def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
-    """Check quickly whether a changed node could make the topology exceed its OpenFlow flow limits.
+    """Check quickly whether a node change might exceed the limits on the number of flows.
 
-    If this returns False, the caller can skip the slow step of counting all flows. Even one new interface can
-    add many flows, because its bridge may need all routes and port forwards of the network's router.
+    Even one new interface can be costly: its bridge may need flows for all routes and port forwards of a
+    router. If the result is False, the caller need not count the flows, which is slow.
     """
     interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

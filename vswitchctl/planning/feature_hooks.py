@@ -24,8 +24,8 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 class HostCheck:
     """The data that a feature needs to check whether this host can implement a topology.
 
-    `topology` contains only this host's part of the topology. Call the `read_*` functions sparingly. Their
-    results can change at any time, so a check that calls them cannot be cached.
+    The field `topology` contains only this host's part of the topology. Call the `read_*` functions only if
+    necessary. They return live data, which prevents the check's result from being cached.
     """
 
     topology: Topology
@@ -68,7 +68,10 @@ class PlanHooks(Hooks):
     """Raise Conflict if the hosts cannot change from the stored topology to the new topology."""
 
     refuse_on_host: Callable[[HostCheck], None] = lambda _: None
-    """Raise Conflict if this host cannot implement the topology. The hook must not read ACLs or groups."""
+    """This hook raises Conflict if this host cannot implement the topology.
+
+    The hook must not depend on ACLs or groups, because it may be skipped if only they have changed.
+    """
 
     change_warnings: Callable[[Topology, Stored | None], Iterable[str]] = lambda *_: ()
     """Yield warnings about the difference between the new topology and the stored topology."""
@@ -79,8 +82,7 @@ class PlanHooks(Hooks):
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
     """Return the changes that applying the topology would make to this feature's resources.
 
-    A plan normally warns about objects that are not ready. Returning a change for an object suppresses that
-    warning.
+    If the hook returns a change for an object, the plan omits its usual "not ready" warning for that object.
     """
 
     plan_destroy: Callable[[HostPlan], Iterable[ChangeView]] = lambda _: ()

@@ -60,10 +60,10 @@ def build_host_plan(
     warnings: tuple[str, ...] = (),
     vms: VmFacts | None = None,
 ) -> PlanView:
-    """Return the changes to devices, meters and flows on the host or remote switch that `loop` manages.
+    """Return the planned changes to the devices, meters and flows of one host or remote switch.
 
-    If `flows` is true, the plan lists every changed flow. `vms` is None if there are no VMs, as on a remote
-    switch. Raises Unreachable.
+    Pass `flows=True` to list each changed flow. Omit `vms` for a remote switch, which has no VMs. Raises
+    Unreachable.
     """
     name = stored.topology.name
     wiring = loop.preview.diff_devices(desired, netlink, ovs)

@@ -34,8 +34,8 @@ def refuse_new_keys(
 ) -> None:
     """Raise Conflict if a host's vswitchctl release is too old for a setting in the topology.
 
-    If the topology lists no hosts, it runs on the host `home`. `before` is the currently stored version of
-    the topology.
+    The argument `home` names the host to check if the topology lists no hosts. The argument `before` is the
+    stored version of the topology.
     """
     if releases := required_releases(topology):
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)

@@ -73,7 +73,7 @@ class _HostSnapshot(NamedTuple):
 
 
 class _LiveReadTracker:
-    """Records whether a check has read host state that can change without notifying the daemon."""
+    """Records whether a check has read live host data, in which case its result cannot be cached."""
 
     def __init__(self) -> None:
         self.was_read = False
@@ -229,8 +229,7 @@ class Planner:
         refuse_new_keys(topology, stored.home or self._loop.host, self._hosts, before)
         topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
         addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
-        # Assigning IP addresses copies objects.
-        # Reuse the stored topology's unchanged objects, which makes later comparisons faster.
+        # Share unchanged objects with the stored topology, so that later comparisons are fast.
         topology = topology if addressed is topology else reuse_unchanged_objects(addressed, stored.declared)
         home = stored.home or self._loop.host
         tags, zones, meters, vnis = self._numbers(
@@ -254,8 +253,8 @@ class Planner:
     ) -> DesiredState:
         """Compute the devices and flows that this host needs for a proposed topology.
 
-        `declared` contains the nodes that the topology file places on this host, ignoring VM migrations.
-        Raises Conflict if this host cannot implement the topology.
+        The argument `declared` is this host's part of the topology file, before any VM has migrated. Raises
+        Conflict if this host cannot implement the topology.
         """
         stored = intent.get(declared.name)
         refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
@@ -340,11 +339,10 @@ class Planner:
     def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:
         """Raise Conflict if this host cannot implement the proposed topology.
 
-        If the checks pass, they are skipped until a topology or the host changes. Editing the proposed ACLs
-        or groups does not count as a change, because no check reads them.
+        A successful result is cached until a topology or the host changes. The checks ignore the proposed
+        ACLs and groups, so editing them keeps the cache valid.
 
-        The daemon is not notified when some host settings change, such as qdiscs. If a check reads one of
-        those settings, the checks run every time.
+        The result is not cached if it depends on settings that the daemon does not monitor, such as qdiscs.
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = (
@@ -380,9 +378,9 @@ class Planner:
             self._accepted = examined
 
     def _read_max_meter_id(self, ovs: ObservedOvs, now: _LiveReadTracker, kind: str) -> int | None:
-        """Return the highest meter ID of a datapath type, or None if the limit is not known yet.
+        """Return the highest meter ID that a datapath type supports, or None if it is not known yet.
 
-        If the limit is unknown, the method disables caching, so that the next plan checks the limit again.
+        A result of None is never cached, so the next plan asks again.
         """
         max_meter_id = self._loop.max_meter_id(kind, ovs)
         now.was_read |= max_meter_id is None

@@ -38,8 +38,8 @@ class CandidateNumbers:
     def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> AllocatedNumbers:
         """Return the VLAN tags, conntrack zones, meter numbers and VNIs for a proposed topology.
 
-        `layout` is the proposed topology without its ACLs and groups. `stored` is the version that it
-        replaces. Raises Conflict if one of the number ranges is exhausted.
+        Pass the proposed topology, without its ACLs and groups, in `layout`. Pass the current version in
+        `stored`. Raises Conflict if there are not enough free numbers.
         """
         others = (entry for name, entry in intent.items() if name != layout.name)
         return self._allocated(

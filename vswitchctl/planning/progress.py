@@ -1,11 +1,11 @@
 """Track the progress of apply, rollback and destroy operations on this host.
 
-An operation only records progress, while the reconcile loop does the work. The operation ends when the loop
-has applied and verified the change, or has failed. It keeps running while the host waits for a resource, such
-as a missing uplink.
+The reconcile loop does the work, and this module only observes it. An operation ends when the loop has
+verified the change or has failed. If a resource such as an uplink is missing, the operation stays in
+progress.
 
-The loop logs its changes before it calls `Operations.passed`. The event journal therefore always shows an
-operation's changes before the operation's end.
+In the event journal, an operation's changes always appear before its end event. This order holds because the
+loop logs the changes before it calls `Operations.passed`.
 """
 
 from __future__ import annotations
@@ -68,10 +68,10 @@ class Operations(Watcher):
             self._last_pass_number = loop.snapshot().last_pass.number
 
     def moment(self) -> int:
-        """Return the number of the latest reconcile pass that has started.
+        """Return the number of the most recently started reconcile pass.
 
-        Call this method before storing a topology change. `begin` needs the number to ignore passes that are
-        older than the change.
+        Call this method before storing a topology change, and give the result to `begin()`. The operation
+        then ignores the passes that started before the change.
         """
         return self._loop.begun()
 
@@ -86,8 +86,8 @@ class Operations(Watcher):
     ) -> OperationView:
         """Start tracking the progress of a stored topology change, and wake the reconcile loop.
 
-        `since` is the number of the last reconcile pass that started before the change was stored. `here` is
-        false if the topology does not use this host, in which case the operation finishes immediately.
+        Reconcile passes up to the number `since` are ignored, because they started before the change. Pass
+        `here=False` if the change does not affect this host. The operation then finishes immediately.
         """
         view = OperationView(
             id=uuid.uuid4().hex[:12],
@@ -108,8 +108,8 @@ class Operations(Watcher):
             self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
-        # After an apply, wake the reconcile loop only if no new pass has started yet.
-        # The loop cannot miss the change, because the database update also triggers a pass.
+        # Avoid a redundant reconcile pass if a new pass has already started during the apply.
+        # Every update of the topology database triggers a reconcile pass anyway.
         if kind == "destroy" or self._loop.begun() <= since:
             self._loop.mark()
         return view
@@ -200,7 +200,7 @@ class Operations(Watcher):
             else:
                 call()
         try:
-            # Refresh the operation's state, because its work may have finished before tracking began.
+            # Update the operation's state now, in case the operation has already finished.
             with suppress(NotFound):
                 self.get(operation_id)
             yield
@@ -238,7 +238,7 @@ class Operations(Watcher):
     def _counted(self, timeout: float) -> Snapshot:
         """Return a snapshot of the reconcile loop's state.
 
-        The method first waits up to `timeout` seconds for the `passed` callback to process the latest
+        Before returning, wait up to `timeout` seconds until the tracked operations reflect the latest
         reconcile pass.
         """
         snapshot = self._loop.snapshot()
@@ -279,7 +279,7 @@ _StateAndErrors = tuple[OperationState, tuple[str, ...]]
 def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
     """Return the state and the errors of a destroy operation after a reconcile pass.
 
-    `seen` is true if the pass is known to have started after the topology was deleted.
+    Set `seen` only if the pass definitely started after the topology was deleted.
     """
     if outcome is None:
         return (OperationState.DONE if seen else OperationState.RUNNING), ()

@@ -107,7 +107,7 @@ def _ownership_problems(
                 f"{entity}: the node is marked as external, but device '{name}' is not a Linux bridge that "
                 "other software manages"
             )
-    elif node is None or isinstance(node, Uplink):  # Uplinks and underlays use a device that already exists.
+    elif node is None or isinstance(node, Uplink):  # An uplink or underlay device may already exist.
         if name in ovs.names and ovs.names[name] is None:
             bridge = ovs.foreign_ports.get(name, "").partition(" ")[0]
             problem = (
@@ -131,13 +131,14 @@ def refuse_ingress_qdisc_loss(
     filtered: Callable[[], Collection[str]],
     underlay: tuple[str, str] | None = None,
 ) -> None:
-    """Raise Conflict if adding a device as an Open vSwitch port would delete the device's ingress qdisc.
+    """Raise Conflict if a device would lose its ingress qdisc by becoming an Open vSwitch port.
 
-    Open vSwitch can preserve egress qdiscs (see `drivers/ovsdb/port_qos.py`), but not ingress qdiscs:
-    https://github.com/openvswitch/ovs-issues/issues/210.
+    Open vSwitch deletes the ingress qdisc of a new port:
+    https://github.com/openvswitch/ovs-issues/issues/210. Egress qdiscs can be preserved (see
+    `drivers/ovsdb/port_qos.py`).
 
-    `filtered` returns the devices that have an ingress qdisc. `underlay` is (host, device) if the tunnels
-    also need the underlay device as a port.
+    The callback `filtered` lists the devices with an ingress qdisc. The uplinks are always checked. To check
+    the tunnel underlay's device too, pass (host, device) in `underlay`.
     """
     ports = [
         (f"nodes/{name}", device)
@@ -198,7 +199,7 @@ def join_first(texts: Sequence[str], separator: str = ", ") -> str:
 
 
 def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) -> bool:
-    # A vswitchctl bridge's own device has no ownership label, so recognize it by its name.
+    # Recognize vswitchctl's bridges by name, because their kernel devices do not record an owner.
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 

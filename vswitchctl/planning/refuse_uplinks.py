@@ -31,11 +31,12 @@ def refuse_used_uplinks(
     uses: ReadDeviceUses,
     moved: Collection[str] = (),
 ) -> None:
-    """Raise Conflict if attaching an uplink would take over a device that the host itself uses.
+    """Raise Conflict if an uplink would take a NIC away from the host while the host is using it.
 
-    The check applies to this host's uplinks on the kernel datapath. `moved` lists the devices whose IP
-    addresses have already moved to a bridge port. The reconcile loop repeats the check in
-    `compiler/wiring_uplinks.py`.
+    Only uplinks on the kernel datapath are checked. The argument `moved` lists the NICs whose IP addresses
+    vswitchctl has already moved to a bridge port.
+
+    The same check runs again when the topology is applied (see `compiler/wiring_uplinks.py`).
     """
     devices = unattached_devices((uplink.device for uplink in uplinks), ovs)
     device_uses = uses(devices) if devices else {}

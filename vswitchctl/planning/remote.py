@@ -139,9 +139,11 @@ def _refuse_incapable(
 ) -> None:
     """Raise Conflict if a remote switch cannot implement the topology.
 
-    The function checks the switch's version, datapath types and meters, and tests the flows. Set `known` if
-    the stored topology already uses the switch. This skips the flow test, so flow errors appear only after
-    the topology is applied. Can also raise Unreachable or ApplyError.
+    The function checks the switch's version, datapath types and meters. For a newly added switch
+    (`known=False`), it also tests the flows. An existing switch reports flow errors only when the topology is
+    applied.
+
+    Raises Unreachable or ApplyError if querying the switch fails.
     """
     version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
     if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:

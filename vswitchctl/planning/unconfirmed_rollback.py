@@ -28,10 +28,10 @@ RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
 OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
-"""The extra time that a host waits before it rolls back another host's unconfirmed change.
+"""The extra time that a host waits before it rolls back a change made on another host.
 
-Normally, the host that applied a change also rolls it back. The other hosts act as a fallback, because the
-change may have disconnected that host.
+The delay lets the host that applied an unconfirmed change roll it back first. If the change has disconnected
+that host, another host takes over.
 """
 
 
@@ -92,8 +92,8 @@ class UnconfirmedChanges(Worker, Watcher):
         try:
             self._roll_back(one)
         except (NotFound, Outdated, Forbidden) as error:
-            # Skip the rollback if the change is no longer pending or this host lacks write access.
-            # Only the hosts of the database cluster may write topologies.
+            # Skip the rollback if the change has already been confirmed or replaced.
+            # A host outside the database cluster also skips the rollback, as it cannot write topologies.
             self._handled |= {one}
             LOG.info(
                 (

@@ -17,10 +17,10 @@ from vswitchctl.model.topology import Topology, Vm
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
     """Raise Conflict if connecting a VM's NIC would disable a security setting in its libvirt XML.
 
-    The NIC is accepted if the topology provides the same protection. NICs that are already connected are also
-    accepted, so that they do not block unrelated changes.
+    There is no conflict if the topology offers equivalent protection. Only newly connected NICs are checked,
+    so that an existing NIC cannot block an unrelated change.
 
-    `here` is this host's part of the new topology. `known` is the stored topology.
+    The argument `here` is this host's part of the new topology, and `known` is the stored topology.
     """
     unprotected_nics = list(find_unprotected_interfaces(here, vms))
     linked = (
@@ -75,10 +75,10 @@ def disconnected_vm_warnings(
 
 
 def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str]:
-    """Warn about each VM that will have no outbound bandwidth limit after leaving Open vSwitch.
+    """Warn about VMs that lose their outbound bandwidth limit when detached from Open vSwitch.
 
-    `released` lists the TAP devices that leave the switch. Open vSwitch has removed libvirt's <outbound>
-    limit from these devices, and libvirt sets the limit only when a VM starts.
+    Open vSwitch deleted libvirt's <outbound> limit when the VM was attached. libvirt does not restore the
+    limit until the VM starts again. The argument `released` lists the TAP devices that will be detached.
     """
     limited = {vif.device: (key, vif.outbound) for key, vif in vms.vifs.items() if vif.outbound}
     for device in sorted(limited.keys() & set(released)):

@@ -148,10 +148,12 @@ class TopologyWriter:
         expected_generation: int | None = None,
         create: bool = False,
     ) -> OperationView:
-        """Add, replace or remove one node and its links, without waiting for the hosts to apply the change.
+        """Add, replace or remove one node and its links, without waiting for the hosts.
 
-        Only this node is validated and stored, but the hosts recompile the whole topology. `source` is the
-        'file:line' at which the node is declared. If `create` is true, the node must not exist yet.
+        The method validates and stores only this node. Each host then recompiles the whole topology.
+
+        Pass the 'file:line' of the node's declaration in `source`. Pass `create=True` to fail if the node
+        already exists.
 
         Raises InvalidTopology, NotFound or Outdated.
         """

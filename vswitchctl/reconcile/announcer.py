@@ -32,9 +32,9 @@ Subject = TypeVar("Subject")
 
 
 class Frames(NamedTuple):
-    """The announcement frames, such as gratuitous ARP, to send through one bridge.
+    """A batch of announcement frames, such as gratuitous ARP, to send through one bridge.
 
-    For rate limiting, the whole batch counts as `copies` frames.
+    The field `copies` is the number of frames that the rate limiter counts for this batch.
     """
 
     bridge: str
@@ -80,10 +80,9 @@ class AnnouncementSource(ABC, Generic[Subject]):
 
     @abstractmethod
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[Subject]:
-        """Return a function that builds the announcement frames for one address or gateway.
+        """Return a function that builds the frames, such as gratuitous ARP, that announce an address.
 
-        The announcer calls this method before each batch, so that the frames reflect the current location of
-        each VM or port.
+        This method is called again for each batch of frames, because a VM or port may have moved.
         """
 
 

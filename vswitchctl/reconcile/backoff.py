@@ -53,12 +53,12 @@ class BackOff:
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
         """Update the retry delay of each node and link after a reconcile pass.
 
-        A failure increases the delay, and a success resets it. `overtaken` lists the nodes and links whose
-        failed change is no longer needed. Their delays are reset too.
+        A failure increases the delay, and a success resets it. The delay is also reset if the failed change
+        has become unnecessary. The argument `overtaken` lists those nodes and links.
         """
         now = time.monotonic()
-        # Cancel the overdue retries of nodes and links that no longer report a failure.
-        # A leftover retry, for example after a compiler error, would wake the loop endlessly.
+        # Cancel an overdue retry if its node or link is no longer failing.
+        # An overdue retry that is never cancelled would wake the reconcile loop endlessly.
         overdue = {owner for owner, due in self._due.items() if due <= now}
         for owner in ((tried | overdue) - failures) | overtaken:
             self.succeeded(owner)

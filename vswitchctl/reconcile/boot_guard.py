@@ -21,11 +21,11 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
-"""The maximum number of seconds to wait after a boot for the host to configure a NIC.
+"""The maximum number of seconds to wait after a boot for the host to configure a shared NIC.
 
-The timeout applies to NICs that carry both host traffic and bridge traffic. When it expires, the daemon adds
-the NIC to the bridge anyway. If the NIC gets an IP address later, the daemon moves the address to the host's
-port on the bridge.
+A shared NIC is a bridge uplink that also carries the host's own traffic. After the timeout, the daemon
+attaches the NIC to the bridge anyway. If the NIC gets an IP address later, the daemon moves the address to
+the host's port on the bridge.
 """
 
 SETTLE_INTERVAL: Final = 2.0
@@ -48,10 +48,10 @@ def configuration_of(use: DeviceUse) -> set[str]:
 
 
 class BootGuard(Watcher):
-    """Keeps the daemon from taking over the host's NICs too early after a reboot.
+    """Keeps the daemon from attaching the host's NICs to bridges too early after a reboot.
 
-    The class saves which NICs the host has configured. After a reboot, those NICs count as in use while the
-    host is still restoring their configuration.
+    The class records on disk which NICs the host uses. After a reboot, it reports those NICs as in use even
+    before they have their IP addresses back.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class BootGuard(Watcher):
         self._clock = clock
         shared, released = records.shared.read(), records.take_released()
         # Do not wait for the host to configure a NIC that is still attached to a bridge.
-        # Waiting would delay creating the host's bridge port, which the host may configure instead.
+        # The host may be waiting for the daemon to create a bridge port for its IP addresses.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
         self._deadlines = dict.fromkeys(released, clock() + SHARED_NIC_TIMEOUT)
         self._recorded_state: object = None
@@ -83,8 +83,8 @@ class BootGuard(Watcher):
             present, deadline = configuration_of(use), self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
-            # Only NICs with the setting `shared_with_host` have a deadline.
-            # Other NICs can wait forever, because they may not join a bridge while the host uses them.
+            # For a NIC with the setting `shared_with_host`, stop waiting at the deadline.
+            # An unshared NIC has no deadline, because it must not join a bridge if the host needs it.
             if not expected or (present if deadline is None else now >= deadline):
                 self._awaited.discard(nic)
             else:
@@ -119,10 +119,10 @@ class BootGuard(Watcher):
         records.write(texts)
 
     def _record_used(self, host_devices: Mapping[str, str]) -> None:
-        """Save which kinds of configuration each NIC has, such as an IPv4 address or the default route.
+        """Save how the host uses each NIC, for example for an IPv4 address or the default route.
 
-        `host_devices` maps each NIC to the device that holds its IP addresses. That device is either the NIC
-        itself or a bridge port.
+        A NIC's IP addresses may have moved to a bridge port. The argument `host_devices` therefore names the
+        device to inspect for each NIC.
         """
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}

@@ -32,10 +32,10 @@ from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with
 LOG = logging.getLogger(__name__)
 
 RETRY_FACTOR: Final = 10
-"""The retry delay after a failed compilation is the compilation time multiplied by this factor.
+"""After a compiler error, the daemon waits this multiple of the compile time before retrying.
 
-The delay keeps a large faulty topology from slowing down the other topologies. An edited topology is retried
-immediately.
+Without the wait, recompiling a large faulty topology would slow down all other topologies. If the user edits
+the topology, the daemon retries immediately.
 """
 
 
@@ -73,10 +73,10 @@ class ContainedCompiler:
     def compile(
         self, intent: Intent, facts: Facts, netlink: ObservedNetlink, ovs: ObservedOvs, keep: str
     ) -> DesiredState:
-        """Compile the desired state of the host, leaving topologies with errors unchanged.
+        """Compile the desired state of the host. A topology that fails to compile keeps its resources.
 
-        `keep` names a recently planned topology, which stays in the compiler's cache even if it is not stored
-        yet.
+        The argument `keep` names a topology that must stay in the compiler's cache, because the user has just
+        previewed it.
         """
         faults = {
             name: fault
@@ -85,7 +85,7 @@ class ContainedCompiler:
         }
         with_underlay, may_retry = True, True
         while True:
-            # Leave out the topologies that failed. The compiler then drops their possibly corrupt caches.
+            # Omit the failed topologies, so that the compiler discards any corrupt cached data for them.
             healthy = {name: stored for name, stored in intent.items() if name not in faults}
             ends = [tunnels for name in faults for tunnels in held_ends(name, facts.host, netlink, ovs)]
             try:
@@ -96,13 +96,13 @@ class ContainedCompiler:
             except Exception as error:
                 name, began = self._current
                 culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
-                if culprit is None and may_retry:  # If no topology caused the error, retry once.
+                if culprit is None and may_retry:  # Retry once if no topology can be blamed.
                     LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
                     may_retry = False
                     continue
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                # If an excluded topology's tunnels still cause an error, compile without the underlay.
+                # If the same topology fails twice, its tunnels are at fault, so skip the tunnel underlay.
                 if culprit in faults:
                     with_underlay = False
                     continue
@@ -126,11 +126,13 @@ class ContainedCompiler:
         self._on_topology(topology)
 
     def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
-        """Return a key for sorting tunnels by whether they are old or new.
+        """Return a sort key that separates existing tunnels from new tunnels.
 
-        After a compiler error, old tunnels are tested first, so that a conflict is blamed on the new tunnels.
-        Tunnels are old if they are unchanged since the last reconcile pass, or if their topology already has
-        tunnel ports on this host.
+        If the tunnels of two topologies conflict, the order ensures that the error is reported for the new
+        tunnels.
+
+        Tunnels count as existing if the last reconcile pass had them, or if their topology has tunnel ports
+        on this host.
         """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
         return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)
@@ -148,10 +150,10 @@ class ContainedCompiler:
         return fault
 
     def _waiting(self, desired: DesiredState, reasons: Mapping[str, str]) -> dict[Owner, str]:
-        """Return a status message for each topology that is waiting to change the underlay.
+        """Return a status message for each topology whose change to the tunnel underlay is blocked.
 
-        All topologies share the underlay, so a compiler error in one topology's tunnels blocks the underlay
-        changes of the others.
+        All topologies share one underlay. It cannot be changed while the tunnels of any topology fail to
+        compile.
         """
         reason = (
             f"the change to the underlay has to wait, because topology '{min(reasons)}' cannot be compiled"

@@ -27,11 +27,11 @@ from vswitchctl.reconcile.diff import Delta, diff
 class WiringPlan:
     """The device changes of a reconcile pass, grouped in the order in which they are applied.
 
-    Additions and updates (`*_up`) come before removals (`*_down`). As an exception, a port that moves to
-    another bridge is removed first, because Open vSwitch requires unique port and device names.
+    Additions and updates (the `*_up` fields) come before removals (the `*_down` fields). However, a port that
+    changes bridges leaves its old bridge first, because port names must be unique.
 
-    Underlay addresses need their bridge's internal device. They are therefore added after the bridge and
-    removed before the bridge.
+    The underlay's IP addresses are assigned to a bridge. They are added after the bridge is created, and
+    removed before the bridge is deleted.
     """
 
     netlink_up: list[Change] = field(default_factory=list)
@@ -58,10 +58,9 @@ def plan_wiring(
 
 
 class WiringPlanner:
-    """Computes the changes to bridges, ports and kernel devices, and caches the comparisons.
+    """Computes the necessary changes to bridges, ports and kernel devices.
 
-    A type of device is compared again only if its desired or observed state was replaced since the previous
-    call.
+    The result for each type of device is cached until its desired or observed state changes.
     """
 
     def __init__(self) -> None:
@@ -85,7 +84,7 @@ class WiringPlanner:
             *changes[Kind.PORT](desired_ovs.ports, ovs.owned.ports),
         ]
         # The host's IP addresses must be moved off a veth pair before the pair is deleted.
-        # Append the address changes after the veth changes, because removals run in reverse order.
+        # Removals run from the end of the list, so put the address changes last.
         links += changes[Kind.HOST_PORT](desired_netlink.host_ports, observed.host_ports)
         return _order_changes(
             links, ports, changes[Kind.UNDERLAY](desired_netlink.underlays, observed.underlays)
@@ -117,9 +116,9 @@ def _order_changes(
 
 
 def removals_before_datapath_change(removals: Iterable[Change], bridges: Iterable[Change]) -> list[Change]:
-    """Return the port removals that must run before a bridge changes its datapath type.
+    """Select the port removals that must run before a bridge changes its datapath type.
 
-    Otherwise, the bridge would move the obsolete ports' devices to the new datapath.
+    Removing obsolete ports first keeps Open vSwitch from attaching their devices to the new datapath.
     """
     moving = {
         change.key
@@ -144,9 +143,9 @@ def stale_ports(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
 
 
 def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
-    """Check whether a new veth device reuses the device name of an existing Open vSwitch port.
+    """Check whether the changes recreate a veth device that an Open vSwitch port already uses.
 
-    In that case, the port may still be attached to the old device.
+    The port may then stay bound to the deleted device instead of the new device.
     """
     pairs = (change.desired for change in changes if change.kind is Kind.VETH)
     new_devices = {end.name for pair in pairs for end in (pair.a, pair.b)}
@@ -156,11 +155,10 @@ def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
 
 
 def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
-    """Check whether adding an uplink NIC to a bridge would cut off the host's own traffic.
+    """Check whether adding an uplink NIC to a bridge would disconnect the host.
 
-    When the NIC joins the bridge, the host's IP addresses must move to a veth device. The host is cut off if
-    that device could not be created, for example because its name was taken. `read` returns the existing
-    devices.
+    Once its NIC is in a bridge, the host needs a veth device for its own traffic. The result is True if
+    vswitchctl failed to create that device, for example because of a name conflict.
     """
     return any(
         change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
@@ -171,8 +169,8 @@ def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], O
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     """Return the changes that detach the host's own NICs from their bridges after a reboot.
 
-    If the host's NIC is attached to a bridge, the host reaches the network through a veth pair. A reboot
-    deletes the veth pair but leaves the NIC attached, which disconnects the host.
+    While its NIC is in a bridge, the host connects to that bridge through a veth pair. After a reboot, the
+    veth pair is gone but the NIC is still in the bridge. Detaching the NIC brings the host back online.
     """
     ports = ovs.owned.ports
     return [
@@ -207,7 +205,7 @@ def _is_port(change: Change, action: Action) -> bool:
 def _with_broken_pairs(netlink: ObservedNetlink) -> NetlinkState:
     """Return the devices that vswitchctl owns, including veth pairs with a missing end.
 
-    A broken pair never equals a desired pair, so the plan either repairs or removes the broken pair.
+    Broken pairs are included so that the daemon repairs or deletes them.
     """
     owned = netlink.owned
     if not netlink.broken:
@@ -233,7 +231,7 @@ def _differences(kind: Kind, desired: Mapping[Any, Any], observed: Mapping[Any, 
 def _owner(key: Hashable, observed: Any) -> Owner:
     """Return the node or link that owns an existing device.
 
-    A broken veth pair has no `owner` attribute, so its owner is parsed from `key`.
+    For a broken veth pair, the owner is parsed from `key`, which has the form 'TOPOLOGY/OBJECT'.
     """
     owner = getattr(observed, "owner", None)
     if isinstance(owner, Owner):

@@ -68,10 +68,10 @@ def beside(work: Callable[[], object] | None) -> Iterator[None]:
 
 
 def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner]:
-    """Return the nodes and links that now need different changes from the changes just attempted.
+    """Return the nodes and links whose required changes were replaced during the reconcile pass.
 
-    For example, a TAP device can disappear while it is being attached. The daemon must then clean up instead
-    of attaching it again, and need not wait for a retry delay.
+    For example, a TAP device disappears while the daemon is attaching it. The task is now to clean up, not to
+    attach. The new task can run immediately, without a retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
@@ -88,8 +88,8 @@ def _change_key(change: Change) -> tuple[Kind, Action, object, Owner, object]:
 class DevicePass:
     """Brings the devices of a host to their desired state.
 
-    `ovs` and `netlink` hold the most recently observed state. `desired` holds the most recently compiled
-    state.
+    The attributes `ovs` and `netlink` hold the latest state read from Open vSwitch and the kernel. The
+    attribute `desired` holds the target state.
     """
 
     def __init__(
@@ -97,10 +97,10 @@ class DevicePass:
     ) -> None:
         """Read the state of the host, and plan the device changes.
 
-        `flows` is used to install OpenFlow flows while the new ports are still being created.
+        The argument `flows` lets this object install flows early, while new ports are still being created.
         """
         self.overtaken = set[Owner]()
-        """The nodes and links to retry immediately, because they now need different changes."""
+        """The nodes and links that skip the retry delay, because their last attempted change is obsolete."""
         self._state = state
         self._flows = flows
         self._backoff = backoff
@@ -113,7 +113,7 @@ class DevicePass:
         flows.pass_changes.found = self.ovs
 
     def _plan(self) -> WiringPlan:
-        # Read Open vSwitch before the kernel, or a port added between the two reads could look broken.
+        # Read Open vSwitch before the kernel, so that a new port never seems to lack its device.
         self.ovs = self._state.ovs.read()
         bridges = self.ovs.owned.bridges
         self._flows.replica.read_ahead(
@@ -178,11 +178,11 @@ class DevicePass:
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
-        """Remove `ports` from the snapshot that was taken at the start of this reconcile pass.
+        """Treat the given ports as missing at the start of this reconcile pass.
 
-        Port events are detected by comparison with that snapshot. A recreated port gets its old OpenFlow port
-        number, so it would otherwise produce no event. A port that disappears while the snapshot is being
-        taken has the same problem.
+        The daemon generates port events by comparing the port numbers before and after a pass. A recreated
+        port keeps its number, so the comparison alone would miss it. The comparison can also miss a port that
+        disappears just as the pass starts.
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
@@ -202,9 +202,8 @@ class DevicePass:
     def _is_unbridged_tap(self, change: Change) -> bool:
         """Check whether a change affects a TAP device and involves no Linux bridge.
 
-        Open vSwitch can open the device without this change, so the caller delays the change until it adds
-        the ports. Doing both together is faster, because ovs-vswitchd scans all ports after every device
-        change.
+        These changes can wait until the Open vSwitch ports are added. Applying both in one step saves time,
+        because ovs-vswitchd rescans all ports after every device change.
         """
         return change.kind is Kind.TAP and not (
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
@@ -213,8 +212,8 @@ class DevicePass:
     def _new_bridge_flow_installer(self, plan: WiringPlan) -> Callable[[], None] | None:
         """Return a function that installs the flows of new bridges, or None if no bridge is new.
 
-        The flows use the requested port numbers, so they can be installed before the ports exist. Open
-        vSwitch would otherwise be idle while the kernel creates the devices.
+        To save time, the function runs while the kernel is still creating the port devices. The ports need
+        not exist yet, because the daemon chooses their OpenFlow port numbers in advance.
         """
         additions = (
             change for change in self._attempted if change.kind is Kind.BRIDGE and change.action is Action.ADD
@@ -235,8 +234,8 @@ class DevicePass:
     def _install_port_flows_early(self, ofports: Mapping[PortKey, int]) -> None:
         """Install the flows for new ports while Open vSwitch is still opening the ports.
 
-        `ofports` holds the requested port numbers. Bridges whose flows are out of sync are skipped, because
-        they would need a slow comparison of all their flows.
+        The argument `ofports` holds the port numbers that the daemon requested. Only bridges that allow a
+        fast incremental update are handled here.
         """
         settled = self._flows.replica.settled
         numbers = {key: number for key, number in ofports.items() if settled(key.bridge) is not None}
@@ -259,8 +258,8 @@ class DevicePass:
     def remove(self) -> None:
         """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # A topology can fail to compile midway through a pass, once its new ports have port numbers.
-        # Recompute the removals after a compiler error, so that the topology keeps its devices.
+        # After a compiler error, recompute the removals so that the faulty topology keeps its devices.
+        # The initial plan may predate the error, because topologies are recompiled during a pass.
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
@@ -274,7 +273,7 @@ class DevicePass:
             for change in plan.netlink_down
         )
         if is_held and returns_devices:
-            # A device cannot join a Linux bridge while it is still a port of the kernel datapath.
+            # Wait until Open vSwitch releases the devices, or they cannot rejoin a Linux bridge.
             self._await_removals()
         self._apply("links and namespaces to remove", self._state.netlink.apply, plan.netlink_down)
         if is_held and not returns_devices:
@@ -337,7 +336,7 @@ class DevicePass:
         errors, ports = self.ovs.errors, self.ovs.owned.ports
         pending |= {ports[key].owner: text for key, text in errors.items() if key in ports}
         failures = {item.owner: f"{item.kind} '{item.name}': {item.reason}" for item in missing}
-        # Until a failed change is retried, report its original error rather than a generic message.
+        # If a failed change was not retried in this pass, keep its previous error message.
         last_failures = {owner: text for outcome in last.values() for owner, text in outcome.failures.items()}
         failures |= {
             owner: last_failures[owner] for owner in failures.keys() & last_failures.keys() - self._tried
@@ -346,7 +345,7 @@ class DevicePass:
         new_failures = {**self._failures, **self._flows.failures, **faults}
         failures |= new_failures
         self.overtaken = overtaken(self._attempted, remaining) - new_failures.keys()
-        # Count every topology as retried, so that a successful compilation resets its retry delay.
+        # Mark all topologies as attempted, to clear the retry delay of any that now compile.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)
         bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)

@@ -52,8 +52,8 @@ def diff_flows(
 ) -> Delta[FlowKey, FlowValue]:
     """Compare the desired and the observed flows of a bridge.
 
-    `settled` is the last flow table that was verified on the bridge, or None. If it is given, only the flows
-    that have changed since that verification are compared.
+    If the bridge is known to match an earlier desired flow table, pass that table in `settled`. The function
+    then compares only the parts that have changed.
     """
     if settled is None or desired is None:
         return diff({} if desired is None else desired.whole, observed)

@@ -171,7 +171,7 @@ def _drifted_flow_values(
 ) -> Iterator[tuple[str, Iterable[FlowValue]]]:
     """Yield the flows that other programs changed, grouped as 'missing', 'altered' or 'not declared'.
 
-    A flow is skipped if its desired content has changed, because a difference is then expected.
+    Flows that vswitchctl itself is updating are skipped.
     """
     changed = {key: wanted for key, (_, wanted) in delta.change.items()}
     for word, flows in zip(_DRIFT_KINDS, (delta.add, changed, delta.remove), strict=True):

@@ -1,8 +1,9 @@
 """Preserve a topology's devices on the host while the topology fails to compile.
 
-The daemon treats the existing devices as the desired devices, so it does not change them. Reusing the last
-successful compilation would be unsafe, because one of its TAP devices may now belong to another VM. That
-compilation is also lost when the daemon restarts.
+The daemon treats the existing devices as the desired devices, so it does not change them.
+
+The daemon does not fall back to the last compiled device list, for two reasons. A TAP device in that list may
+now belong to another VM, and the list is lost when the daemon restarts.
 """
 
 from __future__ import annotations
@@ -59,11 +60,11 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
 def with_held(
     desired: DesiredState, last: DesiredState, is_held: IsHeld, netlink: ObservedNetlink, ovs: ObservedOvs
 ) -> DesiredState:
-    """Prevent the deletion of resources whose topology fails to compile.
+    """Keep the resources of topologies that fail to compile, by adding them to the desired state.
 
-    The function adds the existing resources that `is_held` selects to the desired state. It copies their
-    flows and meters from the previous desired state, `last`, so that the daemon can still repair them. After
-    a daemon restart, there is no previous state, so the installed flows stay unchanged.
+    The callback `is_held` decides which existing resources to keep. Their flows and meters are copied from
+    the previous desired state (`last`), so the daemon can still repair them. After a daemon restart, that
+    state is unknown, and the daemon leaves the installed flows alone.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)
@@ -95,15 +96,14 @@ def with_held(
 
 
 def with_cookies(desired: DesiredState, cookies: Mapping[int, Owner]) -> DesiredState:
-    """Return a copy of the desired state with `cookies` added to its table of flow cookie owners."""
+    """Return a copy of the desired state that also records the owners of the given flow cookies."""
     return replace(desired, cookies=ChainMap(desired.cookies, cookies))  # type: ignore[arg-type]  # read-only
 
 
 def without_held_pairs(plan: WiringPlan, desired: DesiredState) -> WiringPlan:
-    """Return the plan without the device removals for topologies that fail to compile.
+    """Filter the plan so that it deletes no kernel device of a topology that fails to compile.
 
-    The daemon normally deletes and recreates a damaged veth pair. Without a compiled topology, it could not
-    recreate the pair.
+    Otherwise, the daemon would delete a damaged veth pair and then be unable to recreate it.
     """
     removals = [change for change in plan.netlink_down if change.owner.topology not in desired.faults]
     return replace(plan, netlink_down=removals)
@@ -121,7 +121,7 @@ def _kept_ports(
     """
     claimed = {name for key, port in wanted.ports.items() for name in (key.name, *port.devices(key.name))}
     lost = {change.key for change in lost_uplinks(netlink, ovs)}
-    # Consider a VM running only if vswitchctl has already labelled its TAP device.
+    # A VM counts as running if it has a TAP device that is marked as managed by vswitchctl.
     running = {tap.owner for tap in netlink.owned.taps.values()}
     for key, port in ovs.owned.ports.items():
         if not is_held(port.owner) or key in lost:
@@ -133,7 +133,7 @@ def _kept_ports(
 
 
 def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
-    """Return the desired state, extended by the existing resources that `is_held` selects."""
+    """Return the desired state plus each existing resource for which `is_held(owner)` is true."""
     kinds = {}
     for kind in fields(desired):
         held = {key: spec for key, spec in getattr(observed, kind.name).items() if is_held(spec.owner)}

@@ -1,8 +1,9 @@
 """Test whether the switch accepts a topology's flows before the topology is stored or applied.
 
-The dry run tests only one flow of each kind among the new flows, so its cost depends on the size of the
-change and not on the size of the bridge. The flows are sent in OpenFlow bundles that are then discarded. Open
-vSwitch validates each flow when it is added to a bundle (handle_bundle_add in ofproto/ofproto.c).
+The test adds flows to an OpenFlow bundle, and then discards the bundle. This works because Open vSwitch
+validates each flow as it is added (handle_bundle_add in ofproto/ofproto.c).
+
+To stay fast on large bridges, the test sends only one example of each kind of new flow.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
             )
         yield name
     finally:
-        # A failed cleanup must not hide the test result. The next reconcile pass deletes the bridge.
+        # If the test bridge cannot be deleted now, leave it for the next reconcile pass to delete.
         with suppress(Unreachable):
             ovs.apply(
                 [
@@ -91,8 +92,8 @@ FlowTester = Callable[[FlowTable], Mapping[FlowKey, str]]
 class NewFlows(NamedTuple):
     """The new flows of one bridge, which are tested before they are installed.
 
-    The flag `there` is true if the bridge already exists with the desired datapath type. `target` is the
-    bridge's complete desired flow table.
+    The field `there` says whether the bridge already exists on the right datapath. The field `target` holds
+    all desired flows of the bridge, both old and new.
     """
 
     bridge: str
@@ -142,10 +143,10 @@ def check_flows_supported(
 ) -> None:
     """Raise Conflict if Open vSwitch on this host would reject a proposed topology's new flows.
 
-    `desired` must already include the proposed topology. The caller must pause the reconcile loop first.
+    The caller must pause the reconcile loop, and pass a desired state that includes the proposed topology.
 
-    An unreachable switch causes no error, because its flows are installed when it reconnects. Unchanged flows
-    are not tested, so that the user can fix a topology step by step.
+    Only changed flows are tested, so that an existing error does not block the fix for another error. The
+    test is skipped if the switch is unreachable, because the flows can still be installed later.
     """
     last_flows = loop.snapshot().last_pass.desired.flows
     with suppress(RetryableError), closing(FlowDryRun(loop, candidate, desired, ovs)) as rehearsal:
@@ -200,9 +201,9 @@ class FlowDryRun:
 
     Once a datapath has accepted a flow, similar flows are not tested again.
 
-    If a datapath has no usable bridge, the test creates one temporary bridge, which `close` deletes. The
-    results from a temporary bridge are cached for PLAN_CACHE_TIMEOUT seconds, so that `apply` need not repeat
-    the tests of `plan`.
+    If a datapath has no usable bridge, the test runs on a temporary bridge. Call `close()` to delete that
+    bridge. Its results are cached for PLAN_CACHE_TIMEOUT seconds, so that `vswitchctl apply` can reuse the
+    results of `vswitchctl plan`.
     """
 
     def __init__(self, loop: LoopHandle, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:
@@ -278,7 +279,7 @@ class FlowDryRun:
         return next((name for name in candidates if self._loop.openflow.connected(name)), None)
 
     def _create_tester(self, question: NewFlows, bridge: str | None) -> FlowTester:
-        """Return a function that tests flows on `bridge`, or on a temporary bridge if that is None."""
+        """Return a function that tests flows on a bridge. If `bridge` is None, use a temporary bridge."""
         datapath, openflow = question.spec.datapath_type, self._loop.openflow
         if bridge is not None:
             return lambda flows: {error.key: error.message for error in openflow.rehearse(bridge, flows)}

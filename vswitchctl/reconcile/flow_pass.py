@@ -29,8 +29,8 @@ from vswitchctl.time_scale import scaled
 NEW_BRIDGE_TIMEOUT = scaled(1.0)
 """The number of seconds to wait for a new bridge to appear before installing its flows.
 
-Creating a bridge normally takes milliseconds. If the wait times out, `FlowPass.correct` tries again later
-with a longer timeout.
+Creating a bridge normally takes milliseconds. After a timeout, a later step of the reconcile pass tries again
+and waits longer.
 """
 
 MAX_PARALLEL_BRIDGES = 8
@@ -66,10 +66,10 @@ class FlowPass:
         self._flushing = Lock()
         self._unreachable_bridges: set[str] = set()
         self._previous_flows: dict[str, tuple[PartedTable, ObservedFlows]] = {}
-        """Maps each bridge to its (desired, observed) flows from the last successful update.
+        """The (desired, observed) flows of each bridge after its last successful update.
 
-        An entry lets the next update send only the differences. The entry is deleted if an update fails. It
-        is ignored once the flows have been read again, because other programs may have changed them.
+        The next update uses them as a baseline, and sends only the differences. A failed update invalidates
+        the baseline. So does rereading the bridge, because other programs may have changed its flows.
         """
 
     def fill(self, desired: DesiredState, new: Collection[str], existing: Collection[str]) -> None:
@@ -88,17 +88,17 @@ class FlowPass:
     def correct_ahead(
         self, desired: DesiredState, bridges: Collection[str], existing: Collection[str]
     ) -> None:
-        """Update the meters and flows of `bridges` while Open vSwitch is still opening their new ports.
+        """Update the meters and flows of bridges early, while Open vSwitch is still opening new ports.
 
-        `existing` lists all vswitchctl bridges on the host. The list is needed to avoid reusing a conntrack
-        zone that another bridge still uses.
+        Pass all of vswitchctl's bridges in `existing`, so that their conntrack zones are not reused by
+        mistake.
         """
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
             try:
                 self._update_meters(bridge)
                 self._update_flows(bridge)
-            except RetryableError:  # A later step retries this bridge and reports the error.
+            except RetryableError:  # The regular flow update retries later and reports any error.
                 self._previous_flows.pop(bridge, None)
 
     def correct(self, desired: DesiredState, bridges: Collection[str]) -> None:
@@ -137,7 +137,7 @@ class FlowPass:
     def _keep_held_zones_closed(self) -> None:
         """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
-            # Skip unreachable bridges here. The method `_old_users` protects their conntrack zones.
+            # Skip an unreachable bridge, because `_old_users()` already blocks zone reuse in that case.
             if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
@@ -201,7 +201,7 @@ class FlowPass:
             if self._update_changed_flows(bridge, target, before, observed):
                 self.replica.settle(bridge, target)
                 return
-            # Fetch the cached flows again, because the update above may have reloaded the cache.
+            # Fetch the flows again, because the incremental update may have replaced the cache entry.
             observed = self.replica.flows(bridge)
         whole = target.whole
         if observed.owned != whole:
@@ -234,10 +234,10 @@ class FlowPass:
     def _make(
         self, bridge: str, desired: FlowTable, there: FlowTable, foreign: FlowTable, *, whole: bool = False
     ) -> None:
-        """Change a bridge's flows to `desired` in one OpenFlow bundle, and verify the result.
+        """Install a bridge's desired flows in one OpenFlow bundle, and verify the result.
 
-        The argument `there` contains the currently installed flows. `whole` is true for a full update of the
-        bridge, and false for an incremental update.
+        Pass the currently installed flows in the argument `there`. Pass `whole=True` for a full update
+        instead of an incremental update.
         """
         conflicts = desired.keys() & foreign.keys()
         for key in conflicts:
@@ -342,10 +342,10 @@ class FlowPass:
             )
 
     def _prepare_unused_zones(self, bridge: str, given: Collection[ZoneUse]) -> bool:
-        """Flush the conntrack zones that `bridge` needs, if that is safe, and return True on success.
+        """Try to flush the conntrack zones that a bridge is about to use. Return True on success.
 
-        Flushing is unsafe if a zone belonged to another interface. It is also unsafe until the daemon has
-        read the flows of all bridges, because any of them might still use the zone.
+        Nothing is flushed if old flows might still use a zone. That risk exists if the zone belonged to
+        another interface, or if some bridges have not been read yet.
         """
         with self._flushing:
             uses = self._zones.not_flushed(given)
@@ -355,7 +355,7 @@ class FlowPass:
                 return False
             try:
                 self._flush(uses, [bridge])
-            except RetryableError:  # The method `open_zones` later retries the flush and reports the error.
+            except RetryableError:  # `open_zones()` retries the conntrack flush later.
                 return False
         return True
 
@@ -376,7 +376,7 @@ class FlowPass:
         self._zones.flushed(uses)
 
     def open_zones(self, ovs: Ovs) -> None:
-        """Flush the conntrack zones that were reassigned, and install the flows that use them.
+        """Flush the conntrack zones that have passed to new interfaces, and install their new flows.
 
         Delete obsolete bridges before calling this method, because their flows may still use the zones.
         """
@@ -395,7 +395,7 @@ class FlowPass:
                 raise Unreachable(f"cannot reuse a conntrack zone yet: {blocker}")
             self._flush(uses, waiting)
         except RetryableError as error:
-            # A bridge that did not reply already has its own error message.
+            # Record the error only for reachable bridges, as unreachable bridges already have an error.
             for bridge in (name for name in waiting if name not in self._unreachable_bridges):
                 self._bridge_failed(bridge, str(error))
             return
@@ -406,9 +406,9 @@ class FlowPass:
         return [bridge for bridge in self._bridges if bridge not in self._unreachable_bridges]
 
     def _old_users(self, ovs: Ovs) -> str:
-        """Explain which bridges prevent the reuse of conntrack zones, or return '' if none do.
+        """Return a message naming the bridges that block the reuse of conntrack zones, or ''.
 
-        A bridge that is unreachable or could not be deleted may still have old flows that use the zones.
+        Unreachable bridges and leftover bridges block reuse, because their old flows may still use the zones.
         """
         bridges = self._leftover_bridges(ovs) | self._unreachable_bridges
         return ", ".join(

@@ -69,7 +69,7 @@ class FlowReplica:
         """Return the flows of a bridge, reading them if the cache is outdated. Raises Unreachable."""
         prefetch = self._prefetches.pop(bridge, None)
         if prefetch is not None:
-            # If the prefetch failed, the code below reads the flows again and raises any error.
+            # Ignore a failed prefetch, and fall back to reading the flows directly.
             with suppress(RetryableError):
                 self._flows[bridge] = prefetch.result()
         with self._lock:
@@ -95,9 +95,11 @@ class FlowReplica:
     def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
         """Read flows back from the switch after an update, cache them, and return them.
 
-        `keys` identifies the updated flows, and `values` contains their old and new contents. After a small
-        update, only the affected cookies are queried. After a large update, all of vswitchctl's flows on the
-        bridge are read and returned. Raises Unreachable.
+        After a small update, the method queries only the cookies of the changed flows. After a large update,
+        it reads all of vswitchctl's flows on the bridge.
+
+        The argument `values` must include both the old and the new version of each changed flow. Raises
+        Unreachable.
         """
         observed = self._flows.get(bridge)
         cookies = None if observed is None else _collect_cookies(map(cookie, values))
@@ -115,12 +117,12 @@ class FlowReplica:
         self._settled[bridge] = desired
 
     def settle_whole(self, bridge: str, desired: PartedTable) -> None:
-        """Record that a bridge's flows equal `desired`, and free the duplicate copy of the flows.
+        """Record that all flows of a bridge match the desired flows.
 
-        To save memory, the cache then shares its byte strings with `desired`.
+        To save memory, the cached flows are replaced with references to the identical desired flows.
         """
         observed, whole = self._flows[bridge], desired.whole
-        # Check whether the cache already shares its memory with the desired flows.
+        # Use the first key to tell whether the cached and desired flows are already the same objects.
         is_shared = next(iter(observed.owned), None) is next(iter(whole), None)
         if not is_shared:
             self._flows[bridge] = replace(observed, owned=dict(whole))

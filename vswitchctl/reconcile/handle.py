@@ -42,9 +42,9 @@ class LoopHandle(Protocol):
         """Register a watcher that the loop calls at every step and after every reconcile pass."""
 
     def wait(self, seen: Snapshot, timeout: float) -> Snapshot:
-        """Wait until the loop has progressed beyond the snapshot `seen`, and return a new snapshot.
+        """Wait up to `timeout` seconds for the reconcile loop to progress, and return its new state.
 
-        The wait ends after at most `timeout` seconds.
+        The argument `seen` is the state that the caller last received.
         """
 
     def begun(self) -> int:

@@ -34,7 +34,7 @@ def foreign_devices(
 ) -> ForeignDevices:
     """Return the libvirt bridges, TAP devices and uplinks that could leak traffic into the host.
 
-    Bridges of deleted topologies are included, because a libvirt network exists as long as VMs use it.
+    A libvirt bridge is included even after its topology is deleted, because VMs may still use the bridge.
     """
     bridges = {
         network.bridge: Owner("", f"networks/{network.name}")
@@ -49,8 +49,8 @@ def foreign_devices(
 def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
     """Return the uplinks that could leak untagged virtual network traffic into the host's IP stack.
 
-    Only the userspace datapath has this leak. Tagged frames do not leak, because Linux drops them unless it
-    has a matching VLAN device. Uplinks with `shared_with_host` are omitted, because the host is meant to
+    The leak occurs only on the userspace datapath. VLAN-tagged frames are safe, because Linux drops frames
+    for unknown VLANs. Uplinks with the setting `shared_with_host` are omitted, because the host is meant to
     receive their traffic.
     """
     devices: dict[str, Owner] = {}

@@ -65,10 +65,10 @@ def with_underlays(
     routes: Mapping[str, frozenset[RouteSpec]],
     last: Mapping[str, UnderlaySpec],
 ) -> ObservedNetlink:
-    """Add the underlay's current IP addresses and routes to the observed kernel state.
+    """Add the tunnel underlay's current IP addresses and routes to the observed kernel state.
 
-    `routes` maps each bridge to its tunnel routes. A NIC does not record which topology owns its addresses,
-    so the function looks up the owner in `last`, the previous underlay configuration.
+    The argument `routes` holds the tunnel routes of each bridge. The argument `last` is the previous underlay
+    configuration. It shows which topology owns a NIC's addresses, which the kernel does not record.
     """
     devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
     underlays = {}
@@ -136,8 +136,8 @@ PLAN_CACHE_TIMEOUT: Final = 60.0
 class HostUses:
     """Tracks whether the host itself uses its uplink NICs, for example for IP addresses or routes.
 
-    `known` holds the latest result. The object is replaced only if the result changes, so that caches stay
-    valid.
+    The attribute `known` holds the latest result. An unchanged result remains the same Python object, because
+    caches compare it by identity.
     """
 
     def __init__(self, read: Callable[[Collection[str]], Mapping[str, DeviceUse]]) -> None:
@@ -174,10 +174,10 @@ class StatusInputs(NamedTuple):
 
 
 EntityStatus = tuple[Mapping[Owner, str], Mapping[Owner, Remark]]
-"""A feature's status report for topology objects, such as nodes and networks.
+"""A feature's status report, as two mappings keyed by topology object (such as a node).
 
-The first mapping explains why objects are not ready yet. An apply waits for those objects. The second mapping
-contains notes that do not delay an apply.
+The first mapping holds the reason why an object is not ready. `vswitchctl apply` waits until these objects
+are ready. The second mapping holds other status notes, for which the command does not wait.
 """
 
 StatusReporter = Callable[[StatusInputs], EntityStatus]
@@ -206,8 +206,8 @@ class HostState:
     ) -> None:
         """Set up the drivers and caches for one host.
 
-        `host` is the host's name, which selects the local part of each topology. In a single-host setup,
-        `host` may be empty and `tunnel_routes` may be None. `services` is None if DHCP is not provided.
+        The host's name determines which part of each topology runs here. A single-host setup needs neither a
+        name nor `tunnel_routes`. Pass `services=None` to run without DHCP.
         """
         self.host = host
         self.netlink = netlink
@@ -229,7 +229,7 @@ class HostState:
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
         self._same_vms, self._same_bridges = Steady[VmFacts](), Steady[frozenset[str]]()
         self._same_moved = Steady[frozenset[str]]()
-        # The heartbeat and NIC usage data start out empty. The method `compile_ahead` supplies them.
+        # This empty dictionary stands in for the host data that `compile_ahead()` adds later.
         self._placeholder_facts = dict[str, Any]()
         self._same_devices = Steady[Mapping[str, Device]]()
         self._same_routes = Steady[Mapping[str, frozenset[RouteSpec]]]()
@@ -310,10 +310,10 @@ class HostState:
         return desired
 
     def compile_ahead(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-        """Compile the desired state, using cached information about which NICs the host itself uses.
+        """Compile the desired state without checking again which NICs the host itself uses.
 
-        Call this method while Open vSwitch is creating ports. A fresh check at that time would see that a new
-        uplink has a master device, and wrongly conclude that the host uses the NIC.
+        Use this method while Open vSwitch is creating ports. At that time, a partly attached uplink already
+        has a master device, so it would wrongly appear to be in use by the host.
         """
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
@@ -343,8 +343,8 @@ class HostState:
     def release_uplinks(self) -> None:
         """Restore the host's connectivity after a reboot by detaching its own NICs from the bridges.
 
-        The host may need these NICs to reach the topology database. While they are attached, they carry no
-        host traffic until the daemon has read that database. Raises Unreachable.
+        This breaks a deadlock. The bridges carry no host traffic until the daemon has read the topology
+        database, but the daemon may need the network to reach that database. Raises Unreachable.
         """
         netlink, ovs = self.netlink.read(), self.ovs.read()
         self.set_uplinks_up(netlink, ovs)

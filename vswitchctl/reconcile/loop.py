@@ -40,8 +40,8 @@ from vswitchctl.time_scale import scaled
 TUNNEL_STARTUP_TIMEOUT: Final = scaled(5.0)
 """A new tunnel has this many seconds to come up before it counts as failed.
 
-Until the session is up, BFD sends one packet per second (RFC 5880 section 6.8.3), and each endpoint must see
-two state changes of its peer.
+The tunnel's BFD handshake takes a few seconds. It needs several packets, and BFD initially sends only one
+packet per second (RFC 5880 section 6.8.3).
 """
 
 
@@ -54,10 +54,10 @@ class DeadTunnels:
         """The earliest monotonic time at which a new tunnel's startup timeout expires, or None."""
 
     def __call__(self, down: Mapping[PortKey, bool], now: float) -> frozenset[PortKey]:
-        """Return the tunnels that count as failed at the monotonic time `now`.
+        """Return the tunnels that count as failed at the given monotonic time.
 
-        `down` maps each tunnel that is down to whether it has worked before. A failed tunnel stays failed
-        until it comes up, even if ovs-vswitchd restarts.
+        The keys of `down` are the tunnels that are currently down. A value is True if that tunnel was up
+        earlier. Restarting ovs-vswitchd does not clear a tunnel's failure.
         """
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
         self.next_due = min(
@@ -80,7 +80,7 @@ RETRY_INTERVAL = 2.0
 def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, Rule]:
     """Return the ACL rules of a topology, keyed by flow cookie.
 
-    To skip unchanged ACLs, pass another version of the topology as `other`.
+    If a second version of the topology is given, the ACLs that both versions share are skipped.
     """
     acls = stored.topology.acls
     if other is not None:
@@ -215,7 +215,7 @@ class Loop:
         if self.remote is None or last_ovs is None:
             return local
         remote = {key: number for key, number in last_ovs.ofports.items() if self.remote.at(key.bridge)}
-        # Return the original mapping if possible, because a copy would invalidate the callers' caches.
+        # Avoid copying the port numbers, because callers treat a new object as a change.
         return local | remote if remote else local
 
     def read_intent(self) -> Intent:
@@ -328,7 +328,7 @@ class Loop:
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
-            # The filters that protect the host can be repaired even without the databases and the switch.
+            # Still repair the host's packet filters, which needs neither a database nor Open vSwitch.
             with suppress(RetryableError):
                 self.state.protection.repair()
             done, pass_changes = replace(self._pass, stale=str(error), changes=0), PassChanges()
@@ -344,7 +344,7 @@ class Loop:
     def _pass_once(self) -> tuple[Pass, PassChanges]:
         try:
             full_intent = self.store.read()
-        except Unreachable:  # The read fails only if the daemon has never reached the database.
+        except Unreachable:  # The daemon has not reached the topology database since it started.
             with suppress(RetryableError):  # If releasing the uplinks fails, the next pass tries again.
                 self.state.release_uplinks()
             raise
@@ -402,8 +402,8 @@ class Loop:
             )
         unseen = intent.keys() - self._known.keys()
         applied = self.store.applied() if unseen else {}
-        # ACL rules may have been edited while the daemon was stopped.
-        # Reset a topology's ACL hit counts unless this host has already applied its current version.
+        # Reset a topology's ACL hit counts if this host has not yet applied its current version.
+        # The old hit counts may belong to rules that were edited while the daemon was stopped.
         for name in unseen:
             if name not in applied or applied[name][0] != intent[name].generation:
                 self.openflow.forget_counts(_rules_by_cookie(intent[name]))

@@ -38,9 +38,9 @@ class Outcome:
 
 
 def parts(outcomes: Mapping[str, Outcome]) -> tuple[frozenset[str], Mapping[str, str]]:
-    """Return the topologies that may be present on this host, and the failed deletions.
+    """Return which topologies may still exist on this host, and which could not be deleted.
 
-    The second value maps each incompletely deleted topology to the reason for the failure.
+    The result is a set of topology names and a mapping of {topology name: deletion error}.
     """
     gone = {
         name: outcome
@@ -60,9 +60,9 @@ def outcomes(
     pending: Mapping[Owner, str],
     remarks: Mapping[Owner, Remark],
 ) -> dict[str, Outcome]:
-    """Return the outcome of each declared topology.
+    """Return the result of a reconcile pass for each topology.
 
-    A deleted topology also has an outcome until all its resources have been removed.
+    A deleted topology is included until all its resources have been removed.
     """
     results = {}
     for name, stored in intent.items():
@@ -122,9 +122,9 @@ class PassStep:
 class Pass:
     """The result of one reconcile pass on a host.
 
-    `stale` is the reason why the host's state could not be read, and is empty on success. `changes` counts
-    the attempted changes. `ovs`, `netlink` and `domains` hold the last observed state, and are None before
-    the first successful read.
+    If the host's state could not be read, the field `stale` holds the error message. The field `changes` is
+    the number of attempted changes. The fields `ovs`, `netlink` and `domains` hold the last state read from
+    Open vSwitch, the kernel and libvirt, if any.
     """
 
     number: int = 0
@@ -148,9 +148,10 @@ class Watcher:
         """Handle the start of a new step in the running reconcile pass."""
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Handle the end of a reconcile pass, given the results of the previous pass and the new pass.
+        """Handle the end of a reconcile pass.
 
-        The new result is already visible to other threads.
+        The arguments `before` and `after` are the results of the previous pass and this pass. Other threads
+        may see the new result before this callback runs.
         """
 
     def hangs(self) -> None:

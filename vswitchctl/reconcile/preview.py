@@ -41,7 +41,8 @@ class Preview:
     ) -> DesiredState:
         """Compile the topologies into the host's desired devices and flows.
 
-        The result for the topology named by `planned` stays cached, because the user may apply it soon.
+        The argument `planned` names the topology being previewed. Its result stays cached, because the user
+        may apply it soon.
         """
         self._state.expect(planned)
         return self._state.compile(intent, ovs, netlink)

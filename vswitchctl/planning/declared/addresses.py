@@ -18,11 +18,10 @@ from vswitchctl.topology.queries.dhcp import lease_time_of
 
 
 def renumbered_members(stored: Stored, topology: Topology) -> tuple[Member, ...]:
-    """Predict the IP addresses that VMs will have after the topology changes.
+    """Predict the new IP addresses of the VMs that joined a network through their libvirt XML.
 
-    This covers the VMs that join a network through their libvirt XML. The hosts later assign the addresses
-    with the same algorithm (see `intent/member_rows.py`). The prediction can be wrong if two hosts pick the
-    same free address, because only the first host gets it.
+    The prediction uses the same algorithm as the real assignment (see `intent/member_rows.py`). The real
+    addresses can still differ if two hosts compete for the same free address.
     """
     if not stored.members or shares_layout(
         reuse_unchanged_objects(topology, stored.declared), stored.declared
@@ -61,7 +60,8 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
     """
     if old.nodes is new.nodes:
         return
-    # Match NICs by MAC address, because adding or removing a VM's declaration renames the VM's node.
+    # Match NICs by MAC address, because a VM gets a new node name if it is added to the topology file.
+    # A VM also gets a new node name if it is removed from the topology file.
     renamed_nics = {
         (node.tenant, mac): interface
         for name, node in old.nodes.items()

@@ -47,8 +47,8 @@ class Declaration(NamedTuple):
 class _Subject(NamedTuple):
     """Identifies a changed object of the topology file, such as a node, a route or an ACL rule.
 
-    For the second rule of the ACL 'web', `entity` is 'acls/web' and `path` is 'acls/web/2'. Both values are
-    used to look up the object's line in the file.
+    Two fields locate the object in the file. `entity` names the top-level object, such as 'acls/web'. `path`
+    names the item inside it, such as 'acls/web/2' for the second rule.
     """
 
     kind: str
@@ -102,7 +102,7 @@ class _Comparison:
         kind = model.kind if section == "nodes" else SECTION_KINDS[section]
         entity = f"{section}/{name}"
         is_in_both = old is not None and new is not None
-        # An added or removed node is a single change that includes its interfaces and routes.
+        # If a whole node is added or removed, do not list its interfaces and routes separately.
         parts = (
             [key for key in PART_KEYS if key in model.__dict__] if is_in_both or section != "nodes" else []
         )
@@ -276,6 +276,6 @@ def _is_implied_vlan_link(link: Link) -> bool:
 
 def _is_cosmetic(field: FieldChange, old: object, new: object) -> bool:
     if field.key == "ip" and isinstance(old, Interface) and isinstance(new, Interface):
-        # Switching between `auto` and an explicit address has no effect if the address stays the same.
+        # Replacing `ip: auto` with the address that is already assigned is only a cosmetic change.
         return old.ip == new.ip
     return field.key.partition(".")[0] in COSMETIC_KEYS

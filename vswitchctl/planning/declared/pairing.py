@@ -31,7 +31,8 @@ def pair_unordered(old: Sequence[Any], new: Sequence[Any], name_of: Callable[[An
     """
     old_indexes, new_indexes = list(range(len(old))), list(range(len(new)))
     changed: list[Pair] = []
-    # Match by id() first, which is fast and finds most unchanged items (see topology/object_reuse.py).
+    # Pair the items by object identity, then by value, and then by name.
+    # Identity is fastest, and works for most unchanged items (see topology/object_reuse.py).
     identities: tuple[Callable[[Any], Hashable], ...] = (id, normalize_value, name_of)
     for identity in identities if old and new else ():
         pairs = _match({i: identity(old[i]) for i in old_indexes}, {i: identity(new[i]) for i in new_indexes})
@@ -48,8 +49,8 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
 
     A rule does not count as moved if it only shifts because earlier rules were added or removed.
     """
-    # Skip the rules that are equal at the start and at the end of both lists, which saves time.
-    # SequenceMatcher alone would fail to match rules that occur often in a long list.
+    # Remove the common prefix and suffix of the two rule lists before running SequenceMatcher.
+    # On long lists, SequenceMatcher is slow and fails to match frequently repeated rules.
     old_middle, new_middle = _differing_middle(old, new)
     old_meanings = {index: normalize_value(old[index]) for index in old_middle}
     new_meanings = {index: normalize_value(new[index]) for index in new_middle}
@@ -74,7 +75,7 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
             if distances and min(distances) <= MAX_EDITED_KEYS:
                 position = distances.index(min(distances))
                 edited[candidates[position]] = old_index
-                del candidates[: position + 1]  # Match later rules only after this position.
+                del candidates[: position + 1]  # Drop the earlier candidates to preserve the rule order.
             else:
                 yield old_index, None
         for index in new_indexes:

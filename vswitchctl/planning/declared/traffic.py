@@ -46,10 +46,7 @@ equivalent endpoints.
 OUTSIDE: Final = "outside"
 
 _NatPath = tuple[bool, str, str, str]
-"""Identifies a NAT path by its direction, endpoint, external IP address and forwarded service.
-
-The direction is True for inbound traffic.
-"""
+"""The key of a NAT path: (is inbound, endpoint, external IP address, forwarded service)."""
 
 
 def traffic_changes(old: Topology, new: Topology, *, bounded: bool) -> tuple[TrafficChange, ...] | None:
@@ -137,9 +134,10 @@ def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iter
 
 
 def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
-    """Return the kinds of traffic that the ACLs allow on each NAT path to or from an external network.
+    """Return the kinds of traffic that the ACLs allow through NAT, for each NAT path.
 
-    The router's next hop serves as the external IP address when the ACLs are evaluated.
+    Evaluating an ACL requires the address of an external peer. The function uses the router's next hop as
+    that peer.
     """
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
@@ -148,8 +146,8 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # Find the NAT paths without ACLs, and then check the ACLs for every kind of traffic.
-    # With ACLs, `find_nat_paths` would miss some paths, because it samples only a few ports.
+    # Remove the ACLs to find all NAT paths, and then test each path against the ACLs.
+    # `find_nat_paths` tries only a few ports, and would omit a path if an ACL blocked those ports.
     for way in find_nat_paths(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:

@@ -61,7 +61,7 @@ def normalize_value(value: Any, key: str = "") -> Hashable:
 def _normalize_list(items: tuple[Any, ...], key: str) -> Hashable:
     if key in UNORDERED_KEYS:
         return frozenset(Counter(normalize_value(item, key) for item in items).items())
-    if key == "ip":  # The first address of each IP version is the source address of the interface.
+    if key == "ip":  # Keep the order per IP version, as the first address is used for sending.
         return tuple(sorted(items, key=lambda address: ":" in address))
     return tuple(map(normalize_value, items))
 
