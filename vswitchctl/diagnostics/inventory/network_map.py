@@ -94,10 +94,10 @@ def _declared_lans(topology: Topology) -> dict[str, list[str]]:
 
 
 def _undeclared_lans(topology: Topology) -> dict[str, list[str]]:
-    """Infer the physical LANs that the topology does not declare, and return the uplinks of each LAN.
+    """Group the uplinks that name no LAN into physical LANs, based on their VLAN tags.
 
-    Uplinks on different hosts are assumed to share a LAN if they use the same VLAN tag. The LAN gets a name
-    such as 'VLAN 10'. The space prevents a clash with node names.
+    Uplinks on different hosts are assumed to share a LAN if they use the same VLAN tag. Each LAN gets a name
+    such as 'VLAN 10'. This name is unique, because node names cannot contain spaces.
     """
     uplinks = {name: uplink for name, uplink in _uplinks(topology).items() if uplink.lan is None}
     switches: dict[str, dict[str, str]] = defaultdict(dict)

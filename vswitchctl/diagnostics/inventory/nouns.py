@@ -55,10 +55,10 @@ def host_labels(topologies: Iterable[Topology]) -> dict[str, dict[str, str]]:
 def generation_views(
     topology: str, generations: Iterable[Generation], current: int, waiting: Iterable[Unconfirmed] = ()
 ) -> Iterator[GenerationView]:
-    """Yield an API response object for each saved version (generation) of a topology.
+    """Yield an API response object for each saved version of a topology.
 
-    `current` is the number of the version in use, or 0 if the topology no longer exists. `waiting` lists the
-    changes that the user has not confirmed yet.
+    `current` is the version in use, or 0 for a deleted topology. `waiting` lists the changes that will be
+    rolled back unless the user confirms them.
     """
     deadlines = {entry.generation: entry.until for entry in waiting if entry[:2] == (topology, current)}
     for entry in generations:

@@ -51,7 +51,7 @@ class ObservedService(DeclaredService):
         self._problems = problems
 
     def hosts(self) -> tuple[HostView, ...]:
-        """Return the state of this host as a tuple with one item."""
+        """Return the status, the datapath type and the Open vSwitch version of this host."""
         last_pass = self._loop.snapshot().last_pass
         failed = [name for name, outcome in last_pass.outcomes.items() if not outcome.verified]
         status = Status.STALE if last_pass.stale else Status.FAILED if failed else Status.IN_SYNC
@@ -131,7 +131,7 @@ class ObservedService(DeclaredService):
                 )
             )  # fmt: skip
         for name, linux in sorted(last_pass.desired.netlink.linux_bridges.items()):
-            if linux.owner.entity.startswith("links/"):  # Hide Linux bridges that only implement a link.
+            if linux.owner.entity.startswith("links/"):  # Skip helper bridges that were created for links.
                 continue
             status, reason = states.of(linux.owner)
             views.append(

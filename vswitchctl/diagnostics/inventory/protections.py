@@ -154,9 +154,9 @@ def _uplink_views(
 
 
 def _nic_views(local: Topology, domains: ObservedDomains) -> Iterator[ProtectionView]:
-    """Report the NICs that briefly expose the host to a starting VM.
+    """Report the VM NICs through which a VM can briefly reach the host while the VM starts.
 
-    The exposure ends when the daemon connects the NIC to its bridge.
+    The VM loses this access as soon as the daemon connects the NIC to its bridge.
     """
     nics = {
         (name, nic.mac): nic

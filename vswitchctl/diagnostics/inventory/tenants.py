@@ -36,9 +36,9 @@ def owned_by_tenants(*topologies: Topology) -> dict[str, dict[str, TenantObjects
 
 
 def layouts(*topologies: Topology) -> Iterator[object]:
-    """Yield the cache key for the lists of each tenant's networks, endpoints and links.
+    """Yield a cache key that consists of each topology's name, tenants, networks, nodes and links.
 
-    The key omits policies such as ACLs, so editing a policy does not invalidate the cache.
+    ACLs are not part of the key, so editing an ACL does not invalidate the cache.
     """
     for topology in topologies:
         yield from (

@@ -97,7 +97,7 @@ class Statuses:
         )
 
     def uncertain(self, topology: str) -> AbstractSet[str] | None:
-        """Return the objects of a topology that may be out of sync. None means all objects."""
+        """Return the objects that may be out of sync, or None if the whole topology may be out of sync."""
         outcome = self._last.outcomes.get(topology)
         if self._last.stale or outcome is None or whole_topology(topology) in outcome.failures:
             return None
@@ -111,8 +111,8 @@ class Statuses:
 def topology_view(stored: Stored, last: Pass, reported: tuple[Status, str] | None = None) -> TopologyView:
     """Build the API response that summarises a topology.
 
-    The response shows the sync status on this host. To show the status across all hosts instead, pass that
-    status as `reported`.
+    By default, the response shows whether this host is in sync. Pass `reported` to show the combined status
+    of all hosts instead.
     """
     topology = stored.topology
     outcome = last.outcomes.get(topology.name)
@@ -235,8 +235,8 @@ def meter_changes(
 ) -> Iterable[ChangeView]:
     """Yield the planned changes to the OpenFlow meters of a bridge.
 
-    Each change shows the rate limit, because a meter ID means little to the user. A deleted meter no longer
-    belongs to a topology object, so it is listed under its bridge.
+    Each change shows the meter's rate limit, because a meter ID means little to the user. For a deleted
+    meter, the bridge is shown as the owner.
     """
     rows = [(Action.ADD, meter, meter_text(value)) for meter, value in delta.add.items()]
     rows += [

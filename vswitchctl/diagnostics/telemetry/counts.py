@@ -25,8 +25,8 @@ Counts = Mapping[str, BridgeCounts]
 class PortTraffic:
     """The traffic counters of one bridge port.
 
-    `summed` says whether to add the counters to the tenant's total traffic. A VLAN interface is left out of
-    the total, because its frames are already counted at the parent NIC.
+    If `summed` is true, the port counts towards its tenant's total traffic. `summed` is false for a VLAN
+    interface, because the parent NIC already counts the same frames.
     """
 
     bridge: str
@@ -61,7 +61,8 @@ class RuleTraffic:
 def since(earlier: Counts, after: Counts) -> dict[str, BridgeCounts]:
     """Return how much each bridge's counters have increased between two readings.
 
-    A new or reset counter is assumed to have started at zero. A bridge is omitted if either reading lacks it.
+    A new or reset counter is assumed to have started at zero. Only bridges that appear in both readings are
+    included.
     """
     return {
         bridge: BridgeCounts(

@@ -25,7 +25,7 @@ If there are more events, one summary event replaces them.
 """
 
 OpenDrift = Mapping[Owner, Drift]
-"""`OpenDrift` holds the unrepaired configuration drift of each object, such as a bridge or link."""
+"""`OpenDrift` maps each object, such as a bridge, to configuration drift that is not yet repaired."""
 
 
 def derive_events(
@@ -120,8 +120,8 @@ def _gateway_events(was: DesiredState, now: DesiredState) -> Iterator[NewEvent]:
 
 def _observed_state_events(before: Pass, after: Pass, intermediate: ObservedOvs | None) -> Iterator[NewEvent]:
     if before.ovs is not None and after.ovs is not None:
-        # If another program deletes a bridge or port, a single reconcile pass detects and repairs that.
-        # Compare the switch states before and after a repair, so that a recreated port causes events.
+        # A single reconcile pass may find that a port is missing and then recreate the port.
+        # To report both changes, compare three switch states: before, during and after the pass.
         between = before.ovs if intermediate is None else intermediate
         for previous, current in ((before.ovs, between), (between, after.ovs)):
             if previous is not current:
@@ -174,9 +174,9 @@ def _bridge_events(previous: Mapping[str, object], current: Mapping[str, object]
     kinds = (EventKind.BRIDGE_GONE, previous, current), (EventKind.BRIDGE_MADE, current, previous)
     for kind, changed, others in kinds:
         for name in sorted(changed.keys() - others.keys()):
-            # The bridge is an Open vSwitch bridge or a Linux bridge, and both types define `owner`.
+            # Both Open vSwitch bridges and Linux bridges have an `owner` attribute.
             owner: Owner = getattr(changed[name], "owner")  # noqa: B009
-            # Skip a Linux bridge that only implements a link, because the link has its own event.
+            # Skip helper bridges that were created for links, because links get their own events.
             if owner.entity.startswith("links/"):
                 continue
             change = "was created" if kind is EventKind.BRIDGE_MADE else "was deleted"

@@ -23,12 +23,12 @@ POLL_INTERVAL = scaled(10.0)
 Polling is cheap, because the detectors read small OpenFlow tables that are mostly empty.
 """
 RECURRENCE_TIMEOUT = 600.0
-"""A fault must be absent for this many seconds before it is logged again.
+"""A recurring fault is logged again only if it was absent for this many seconds.
 
-This avoids repeated events, for example while two clones of a VM compete for one MAC address.
+Otherwise, an intermittent fault would flood the log. An example is two cloned VMs with the same MAC address.
 """
 PROBE_TIMEOUT = scaled(1.0)
-"""After a probe packet is sent to confirm a fault, the daemon checks again in this many seconds."""
+"""The daemon waits this many seconds for the result of a probe that confirms a suspected fault."""
 
 
 class FaultEvents(Worker, Watcher):
@@ -49,7 +49,7 @@ class FaultEvents(Worker, Watcher):
         """Run all detectors once, and return the number of seconds until the next run."""
         try:
             detections = [detect() for detect in self._detectors]
-        except RetryableError as error:  # Only log an unreachable switch, because it has its own event.
+        except RetryableError as error:  # Other code records the event for an unreachable switch.
             LOG.debug("cannot check the switches for faults: %s", error)
             return POLL_INTERVAL
         if unprobed := [detection for detection in detections if detection.suspects - self._probed]:

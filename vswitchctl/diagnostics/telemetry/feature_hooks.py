@@ -23,9 +23,9 @@ Increment = tuple[Family, tuple[str, ...], float]
 
 
 class FeatureGauge(NamedTuple):
-    """A Prometheus gauge of a feature.
+    """A Prometheus gauge that a feature, such as DHCP, exports.
 
-    `read` computes the gauge's samples from the last reconcile pass and the health of the host.
+    `read` is the function that computes the gauge's current values.
     """
 
     family: Family
@@ -41,9 +41,10 @@ class MetricsHooks(Hooks):
     gauges: tuple[FeatureGauge, ...] = ()
     counters: tuple[Family, ...] = ()
     counted_tables: frozenset[int] = frozenset()
-    """The feature's metrics are computed from the flow counters of these OpenFlow tables."""
+    """The OpenFlow tables whose flow counters are read to compute the metrics."""
     count: Callable[[Intent, Tenants, Counts], Iterable[Increment]] = lambda *_: ()
     """Return how much each Prometheus counter has increased since the last scrape.
 
-    Return zero for an idle counter, because a counter that is missing from the result is deleted.
+    The result must include unchanged counters with a value of zero. The caller deletes any counter that is
+    missing from the result.
     """

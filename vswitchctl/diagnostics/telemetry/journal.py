@@ -39,7 +39,10 @@ ALL = EventFilter()
 _number = attrgetter("number")
 
 _FIELDS = set(EventView.model_fields)
-"""pydantic normally stores a set of field names in each event. Sharing one set halves the memory use."""
+"""All events share this set of field names, which halves their memory use.
+
+By default, pydantic would store a separate copy of the set in each event.
+"""
 
 Wake = Callable[[], None]
 
@@ -137,7 +140,8 @@ class Journal:
     def record_all(self, new_events: Iterable[NewEvent], share: bytes = b"") -> None:
         """Append events to the journal, and notify the subscribers.
 
-        The buffer for ACL log lines is divided fairly among tenants. `share` identifies the tenant to charge.
+        For ACL log lines, `share` identifies the tenant. The journal uses it to give each tenant a fair part
+        of the buffer.
         """
         with self._changed:
             last_number = self._last
@@ -166,13 +170,12 @@ class Journal:
     def after(
         self, number: int, event_filter: EventFilter = ALL, limit: int = MAX_BATCH_SIZE, reported: int = 0
     ) -> EventBatch:
-        """Return the next batch of matching events for a subscriber, oldest first.
+        """Return the next batch of matching events after sequence number `number`, oldest first.
 
-        `number` is the last sequence number that the subscriber has seen. If it is beyond the newest event,
-        reading starts from the oldest event.
+        If `number` is higher than any recorded sequence number, the batch starts with the oldest event.
 
-        If unread events were discarded, the batch starts with an `events.lost` event. Pass `EventBatch.told`
-        from the previous batch as `reported`, so that no loss is reported twice.
+        If the subscriber has missed events, the batch starts with an `events.lost` event. To avoid reporting
+        a loss twice, set `reported` to the `told` field of the previous batch.
         """
         with self._changed:
             if number > self._last:
@@ -262,7 +265,7 @@ class Journal:
 
     @property
     def lost(self) -> int:
-        """Return the total number of events that were reported to subscribers as lost."""
+        """Return how many events were discarded before subscribers could read them."""
         with self._changed:
             return self._lost
 

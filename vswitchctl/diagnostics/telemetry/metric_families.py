@@ -337,7 +337,7 @@ REQUESTS = Family(
 )
 
 FAULT_GAUGES = (UPLINK_LOOPS,)
-"""The fault detectors set these gauges to 1 while a fault lasts."""
+"""Each of these gauges is 1 while its fault, such as a network loop, is present."""
 
 FAMILIES: tuple[Family, ...] = (
     BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,

@@ -14,8 +14,8 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 class RestartEvents(Watcher):
     """Records an event each time that a supervised process is restarted.
 
-    The class looks for restarts after each reconcile pass, because a pass runs whenever a supervised process
-    exits or starts.
+    Every start or exit of a process triggers a reconcile pass. It is therefore enough to check for restarts
+    after each pass.
     """
 
     def __init__(self, read: Callable[[], tuple[Restart, ...]], journal: Journal) -> None:

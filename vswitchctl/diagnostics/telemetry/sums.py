@@ -42,7 +42,7 @@ class Sums:
     def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
         """Add the latest traffic to the running totals, and yield the totals as Prometheus metrics.
 
-        If no switch could be read, pass None as `names`. The totals then stay unchanged.
+        If the switches could not be read, `names` is None and the totals stay unchanged.
         """
         with self._lock:
             if names is not None:

@@ -63,7 +63,7 @@ def look_up_connection(
     `entries` is a function that reads the conntrack entries of the zone.
     """
     if given is None:
-        # A new ping has its own ICMP identifier, so it never matches an existing conntrack entry.
+        # Skip the conntrack lookup for ICMP, because every new ping starts a new connection.
         entry = None if connection[0] in ICMP_PROTOCOLS else _find_entry(entries(), connection)
         return ConntrackLookup(zone, *(entry or (NEW, 0)), known=entry is not None)
     opener = given.opened or connection

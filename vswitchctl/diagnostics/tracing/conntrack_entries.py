@@ -23,13 +23,12 @@ _PROTOCOL_NAMES = {"6": "tcp", "17": "udp", "132": "sctp", **ICMP_PROTOCOLS}
 
 
 def match_conntrack_entry(line: str, connection: Connection) -> tuple[str, int] | None:
-    """Return a packet's ct_state and ct_mark if the packet matches a conntrack entry, or else None.
+    """Match a packet against one line of dpctl/dump-conntrack, and return (ct_state, ct_mark) or None.
 
-    `line` is one entry from dpctl/dump-conntrack. ICMP identifiers are ignored, because a traced packet has
-    none.
+    ICMP identifiers are ignored, because a traced packet has none.
 
-    An entry that was copied from another switch has a temporary direction and mark until its next packet
-    arrives. The result shows the final values.
+    A conntrack entry that was copied from another switch is temporarily reversed and has extra bits in its
+    mark. This function corrects the direction and clears those bits.
     """
     protocol, *ends = connection
     if not line.startswith(f"{_PROTOCOL_NAMES.get(protocol)},"):

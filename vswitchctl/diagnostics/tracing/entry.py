@@ -112,9 +112,9 @@ def find_sender(names: HostNames, text: str) -> Sender:
 
 
 def endpoint_on_other_host(names: HostNames, text: str) -> Sender | None:
-    """Return the named endpoint if it is on a remote host, and None otherwise.
+    """Look up an endpoint on a remote host by name. Return None if it is local or unknown.
 
-    The `bridge` and `port` fields of the result are not filled in.
+    The `bridge` and `port` fields of the result are empty.
     """
     stored, name = _resolve_topologies(names, text)
     matches = list(_match_endpoints(stored, name))

@@ -33,8 +33,8 @@ class StageSteps(NamedTuple):
 class StageDefinition(NamedTuple):
     """A group of OpenFlow tables that a packet trace shows as one stage, such as routing.
 
-    `describe` explains what the tables did with the packet. It need not report drops, because the trace adds
-    them automatically.
+    `describe` is a function that explains what the tables did with the packet. Drops are explained separately
+    by the caller.
     """
 
     kind: StageKind
@@ -49,21 +49,21 @@ class TracedService:
     endpoint: Callable[[str], str]
     """Return the endpoint name of the DHCP or DNS service in the given network."""
     complete_request: Callable[[TraceRequest, Headers, str], tuple[TraceRequest, Headers]]
-    """Fill in the default headers of a traced request to the service, such as a DHCP request.
+    """Add default headers to a traced request, such as a DHCP request.
 
-    The last argument is the client's MAC address. A packet that is not meant for the service stays unchanged.
+    The third argument is the client's MAC address. Packets of other protocols are returned unchanged.
     """
     explain_refusal: Callable[[str, Headers], str]
-    """Return why the service, such as DHCP, drops a packet, or '' if it accepts the packet."""
+    """Return why the DHCP or DNS server would drop a packet, or '' if it would accept the packet."""
     reply_addresses: Callable[[Topology, str, Headers], Headers]
-    """Return the MAC and IP addresses in the reply that the service, such as DHCP, would send."""
+    """Return the MAC and IP addresses that the DHCP or DNS server would put in its reply."""
 
 
 @dataclass(frozen=True)
 class TraceHooks(Hooks):
-    """The hooks that explain how a feature handles a traced packet.
+    """The callbacks with which a feature, such as NAT, explains what it did to a traced packet.
 
-    A hook returns None if it has no explanation for the packet.
+    A callback returns None if it has nothing to say about the packet.
     """
 
     module: ClassVar[str] = "trace"
@@ -74,12 +74,13 @@ class TraceHooks(Hooks):
     policy_tables: frozenset[int] = frozenset()
     """These OpenFlow tables enforce a policy, such as ACLs.
 
-    If copies of a packet are dropped in several tables, the trace reports the drop in a policy table.
+    Copies of a flooded packet may be dropped in different tables. A trace then prefers to report a drop in
+    one of these tables.
     """
     find_allowing_step: Callable[[FlowOrigins, Walk, int], int | None] | None = None
-    """Return the index of the trace step in which an ACL rule allowed a delivered packet.
+    """Return the index of the trace step in which an ACL rule allowed the packet.
 
-    The integer argument is the index of the delivery step.
+    The third argument is the index of the step that delivered the packet.
     """
     describe_crossing: Callable[[Context, Output, str], Stage | None] | None = None
     """Describe, for the trace output, how the packet travels from one bridge to the next."""

@@ -33,10 +33,10 @@ V = TypeVar("V", bound=View)
 
 
 class Hosts:
-    """Gives a packet trace access to the hosts that the packet passes through.
+    """A client that queries the hosts on the path of a traced packet.
 
-    The class is not thread-safe, with one exception: threads may call `cross` and `ask` concurrently for
-    different hosts.
+    Only the methods `cross` and `ask` may be called concurrently, and each thread must query a different
+    host.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class Hosts:
         whole: Callable[[], Intent],
         faults: SiteFaults | None = None,
     ) -> None:
-        """Start with the bridges of the local host. Remote hosts are loaded when the trace needs them.
+        """Initialise the client with the local host's bridges. Remote bridges are loaded on demand.
 
         `whole` is a function that reads the topologies of all hosts.
         """
@@ -72,7 +72,7 @@ class Hosts:
             for name, stored in intent
             if name not in self._local_topologies
         ]
-        # The type error is harmless: ChainMap expects mutable mappings, but callers never write to it.
+        # ChainMap is typed for mutable mappings, but read-only mappings work because nothing writes to it.
         return ChainMap(self._owners, *remote_owners)  # type: ignore[arg-type]
 
     def appctl(self, bridge: str, *command: str) -> str:
@@ -144,10 +144,10 @@ class Hosts:
         self.names = replace(self.names, intent={**self._read_all_topologies(), **self.names.intent})
 
     def cross(self, stored: Stored, node: str) -> HostNames:
-        """Prepare the trace to continue on the host where `node` runs, by loading its bridges and ports.
+        """Load the bridges and ports of the host that runs `node`, so that a trace can continue there.
 
-        Return all bridge and port names loaded so far. Raise UserError or Unreachable if the host cannot be
-        queried.
+        Return the bridges and ports of all hosts loaded so far. Raise UserError or Unreachable if the host
+        cannot be queried.
         """
         if daemon_host := self._daemon_host(stored, node):
             self.faults.require_running(daemon_host)

@@ -1,12 +1,12 @@
 """Report which packets are being dropped, and why, by polling the datapath's megaflow cache.
 
-A megaflow without an output action drops packets. If such a megaflow is new or its counter has grown, this
-module runs `ofproto/trace` on it to find the cause. No flows are added and no packets are copied, so an
-interrupted request needs no cleanup.
+This module looks for megaflows that have no output action and have recently matched packets. It runs
+`ofproto/trace` on each of them to explain the drop. The switch is never modified, so an interrupted request
+needs no cleanup.
 
-Dumping the cache occupies the main thread of ovs-vswitchd, which also forwards the packets of `netdev`
-bridges. A dump takes 2 us for each skipped flow and 20 us for each printed flow. A large cache is therefore
-dumped only with a filter, and all dumps together use at most a tenth of the thread's time.
+Dumping the cache blocks the main thread of ovs-vswitchd, which delays forwarding on `netdev` bridges. A dump
+takes 20 microseconds per flow, or 2 microseconds if a filter excludes the flow. To limit the delay, large
+caches are always filtered, and dumps use at most 10% of the thread's time.
 """
 
 from __future__ import annotations
@@ -206,13 +206,13 @@ class LiveService:
         try:
             traced = parse_trace(self._appctl("ofproto/trace", growth.kind, growth.flow.key))
         except (UserError, ValueError):
-            # `ofproto/trace` fails if the datapath flow and its recirculation state have expired.
+            # The datapath flow may have expired since the dump, in which case it cannot be traced.
             return None
         return traced if traced.steps else None
 
 
 def is_flood_without_receivers(traced: Traced, port: int) -> bool:
-    """Check whether a broadcast or multicast frame has no port to go to except its ingress port."""
+    """Check whether a broadcast or multicast frame was dropped because it had no receivers."""
     target = headers(traced.flow).get("dl_dst", "")
     floods = [step.actions for step in traced.steps if step.table == FLOOD.id and step.priority]
     copies = {int(copy, 0) for actions in floods for copy in _FLOOD_PORT.findall(",".join(actions))}
@@ -225,7 +225,7 @@ def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
     If only some bits of a header are known, the header has the form VALUE/MASK.
     """
     fields = {name: text for name, text in headers(traced.flow).items() if name not in _HIDDEN_FIELDS}
-    if growth.kind == "netdev":  # The userspace datapath reports exact headers, so no masks are needed.
+    if growth.kind == "netdev":  # The userspace datapath reports complete header values, without masks.
         return fields
     skipped, masks = wildcarded(growth.flow.key), partly_masked(growth.flow.key)
     return {
@@ -238,15 +238,15 @@ def headers_of_drop(growth: DroppingFlow, traced: Traced) -> Headers:
 def _build_walk(names: HostNames, traced: Traced, growth: DroppingFlow, sender: Sender) -> Walk:
     """Build the path of a dropped packet from the output of `ofproto/trace`.
 
-    After a conntrack recirculation, the output can name the wrong bridge: it always starts at the ingress
-    bridge. This function finds the correct bridge from the packet's conntrack zone.
+    The output always starts at the ingress bridge. That bridge name is wrong if the packet returned from
+    conntrack on another bridge. This function uses the packet's conntrack zone to correct the name.
     """
     zone = _parse_zone(traced.final) or growth.flow.zone
     steps, ingress_bridge = list(traced.steps), traced.steps[0].bridge
     zone_owner = names.guarded(sender.bridge, zone) if growth.flow.resumed else None
     if zone_owner is not None:
         end = zone_owner[0].entity.partition("/")[2]
-        with suppress(NotFound, UserError):  # The lookup fails if the endpoint is no longer connected.
+        with suppress(NotFound, UserError):  # Keep the bridge name if the endpoint is disconnected.
             bridge = find_sender(names, f"{sender.topology.name}/{end}").bridge
             resumed_count = len(list(itertools.takewhile(lambda step: step.bridge == ingress_bridge, steps)))
             steps[:resumed_count] = [step._replace(bridge=bridge) for step in steps[:resumed_count]]
@@ -278,9 +278,9 @@ class DroppingFlow:
 
 @dataclass
 class PreviousDump:
-    """Remembers the packet counters of the datapath flows, so that the next dump reveals new drops.
+    """The packet counters from the last dump of the datapath flows, saved to detect new drops.
 
-    `counts[datapath][ufid]` is a pair: the flow's last counter value, and its drops since the trace started.
+    For each flow, `counts` stores the last counter value and the total drops since monitoring began.
     """
 
     ports: Ports
@@ -297,8 +297,8 @@ class PreviousDump:
         grown_flows = []
         for flow in flows:
             counter, total = (previous or {}).get(flow.ufid, (-1, 0))
-            # The counter of a datapath flow omits the packet that created the flow.
-            # If a counter has decreased, the datapath has deleted the flow and created it again.
+            # Add 1 for a new datapath flow, because its counter does not include its first packet.
+            # Treat a flow as new if its counter has decreased, because the flow was recreated.
             new_packets = flow.packets - counter if flow.packets >= counter else flow.packets + 1
             if previous is None:
                 new_packets = 0

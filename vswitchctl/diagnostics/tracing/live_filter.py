@@ -62,9 +62,9 @@ class LiveFilter:
     def text(self, kind: str, ports: Ports, *, large: bool) -> str:
         """Return the `filter=` argument for `dpctl/dump-flows`, or '' to dump all flows.
 
-        The filter normally uses only the ingress port and the EtherType. Filtering by IP address can miss
-        drops, because Open vSwitch tests only the first packet of each datapath flow. IP addresses are
-        therefore used only if the flow cache is large.
+        The filter matches the ingress port and the EtherType. It matches IP addresses only if the flow cache
+        is large, because an address filter can miss drops. One cached flow can cover many addresses, but Open
+        vSwitch compares only the addresses of the flow's first packet.
         """
         ethernet = self._exact_value(f.ETH_TYPE)
         words = [_ETHERTYPE_KEYWORDS[ethernet]] if ethernet in _ETHERTYPE_KEYWORDS else []
@@ -101,9 +101,9 @@ class LiveFilter:
         return []
 
     def fits(self, packet: Headers, entered: Sender) -> bool:
-        """Check whether a dropped packet matches the query.
+        """Check whether a dropped packet matches the user's query.
 
-        `packet` contains the headers, and `entered` is the sender at the packet's ingress port.
+        `entered` identifies the port on which the packet arrived.
         """
         if not compatible(headers_to_known_fields(packet), self._known):
             return False
@@ -138,10 +138,7 @@ def _sender_on_any_host(names: HostNames, text: str, port: str) -> Sender:
 
 
 def _may_have_value(packet: Headers, name: str, value: str) -> bool:
-    """Check whether a header of a dropped packet may have this value.
-
-    The header may be missing, or only partly known.
-    """
+    """Check whether a packet's header field matches `value`. Unknown bits count as matching."""
     if name not in packet:
         return True
     if (":" in value) != (":" in packet[name]):
@@ -152,8 +149,8 @@ def _may_have_value(packet: Headers, name: str, value: str) -> bool:
 def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
     """Check whether a dropped packet was sent by `source`.
 
-    The ingress port normally identifies the sender. Many senders share an uplink or a link between bridges,
-    so on those ports the source MAC or IP address decides.
+    The ingress port normally identifies the sender. On a shared port, such as an uplink, the function
+    compares the source MAC or IP address instead.
     """
     has_its_mac = _may_have_value(packet, "dl_src", source.mac) if source.is_end else True
     if (entered.bridge, entered.port) == (source.bridge, source.port):
@@ -168,9 +165,10 @@ def _is_from(source: Sender, packet: Headers, entered: Sender) -> bool:
 
 
 def _keeps_in_port(names: HostNames, source: Sender) -> bool:
-    """Check whether packets from `source` keep the same datapath `in_port` on every bridge.
+    """Check whether a flow dump can use an `in_port` filter to find all packets from `source`.
 
-    They do if patch ports connect the bridges. A flow dump can then be filtered by `in_port`.
+    The filter works only if patch ports connect the bridges. Other links change the packet's `in_port` in the
+    datapath.
     """
     topology = source.topology
     for owner, link in names.links.items():
@@ -183,9 +181,9 @@ def _keeps_in_port(names: HostNames, source: Sender) -> bool:
 
 
 def _is_leaf(topology: Topology, link: Link) -> bool:
-    """Check whether the link leads to a dead end: a Linux bridge with no further link to a bridge.
+    """Check whether a link leads to a Linux bridge that is connected to no other bridge.
 
-    A packet that is sent over this link does not return to Open vSwitch.
+    A packet that is sent over this link never returns to Open vSwitch.
     """
     linux = [end for end in link.ends if topology.nodes[end].kind == "linux-bridge"]
     if len(linux) != 1:

@@ -61,9 +61,9 @@ class Losses:
         self._size = size
 
     def before_end(self, end: str) -> Loss | None:
-        """Return where a fault stops the packet on its path to the given endpoint.
+        """Find the fault, such as a failed link, that keeps the packet from reaching an endpoint.
 
-        Return None if at least one copy of the packet arrives.
+        Return None if at least one path to the endpoint works.
         """
         if not self._hosts.faults.blocks_packets:
             return None
@@ -71,7 +71,7 @@ class Losses:
         return losses[0] if losses and all(losses) else None
 
     def before_step(self, step: int) -> Loss | None:
-        """Return where a fault stops the packet before it completes the given trace step, or None."""
+        """Find the first fault, such as a failed link, on the packet's path up to the given step."""
         return next(self._up_to_step(step), None) if self._hosts.faults.blocks_packets else None
 
     def _up_to_exit(self, exit_: Exit) -> Iterator[Loss]:

@@ -29,7 +29,7 @@ RFC 7042 section 2.1.1 reserves the address for documentation.
 """
 
 UNDECLARED_HOST_MAC = "00:00:5e:00:53:02"
-"""A trace uses this placeholder MAC address for an undeclared host in the sender's subnet."""
+"""A placeholder MAC address for a device in the sender's subnet that is not in the topology file."""
 
 BROADCAST = "ff:ff:ff:ff:ff:ff"
 
@@ -56,7 +56,7 @@ class Packet:
         return 4 if "nw_dst" in self.fields or "nw_src" in self.fields else 0
 
     def turned(self, source: Sender, to_mac: str) -> Packet:
-        """Build the reply to this packet. `source` sends the reply to the MAC address `to_mac`."""
+        """Build the reply to this packet, with sender `source` and destination MAC address `to_mac`."""
         swap = {"src": "dst", "dst": "src"}
         fields = {
             f"{name[:-3]}{swap[name[-3:]]}" if name[-4:] in ("_src", "_dst") else name: value
@@ -64,7 +64,7 @@ class Packet:
         }
         address = fields.get("nw_src") or fields.get("ipv6_src", "")
         fields |= {"dl_src": source.mac_of(address), "dl_dst": to_mac}
-        # Do not copy the request's VLAN tag, because the reply may enter at a port with another tag.
+        # Remove the VLAN tag from the reply, because the replying endpoint may use a different VLAN.
         fields.pop("dl_vlan", None)
         for name, reply_type in (("icmp_type", "0"), ("icmpv6_type", "129")):
             if name in fields:
@@ -216,7 +216,7 @@ def reply_destination_mac(to: Sender, address: str, source: Sender, request: Pac
         ip_address(address) in ip_interface(own_address).network for own_address in to.own
     ):
         return next_mac(to, address, None)
-    # Send the reply to the source MAC address of the request, because ARP would return that address.
+    # Within one subnet, a reply goes directly to the MAC address that sent the request.
     return request.fields.get("dl_src", OUTSIDE_MAC)
 
 
@@ -267,8 +267,8 @@ def _build_frame_headers(
 def _build_ip_headers(request: TraceRequest, headers: Headers, version: int, ends: dict[str, str]) -> Headers:
     """Build the IP and transport headers of a traced packet.
 
-    `ends` holds the source and destination IP addresses. If both `headers` and `request` specify a protocol,
-    `headers` takes precedence.
+    `ends` holds the source and destination IP addresses. A protocol in `headers` overrides the protocol in
+    `request`.
     """
     kind = "nw" if version == 4 else "ipv6"
     word = protocol_word(headers)
@@ -338,7 +338,7 @@ def address_of(text: str | None) -> str:
 def _build_outside_headers(
     request: TraceRequest, headers: Headers, source: Sender, to: Sender | None
 ) -> Headers:
-    """Build the headers of a packet whose source has no declared address, such as an uplink."""
+    """Build the headers of a packet that comes from outside the topology, for example via an uplink."""
     fields = {"dl_src": OUTSIDE_MAC}
     if "dl_type" not in headers and protocol_word(headers) != "arp":
         version = request.version or _infer_ip_version(headers) or 4
@@ -365,10 +365,9 @@ def _build_outside_headers(
 
 
 def with_vlan_network(source: Sender, headers: Headers) -> Sender:
-    """Return a copy of `source` with the network that the packet's VLAN tag identifies.
+    """Use a packet's VLAN tag to determine its network when the packet arrives on a trunk uplink.
 
-    This applies only to a trunk uplink, which carries several networks. Any other source is returned
-    unchanged.
+    Return a copy of `source` with that network filled in. Other kinds of source are returned unchanged.
     """
     node = source.topology.nodes.get(source.end)
     trunk = node.trunk if isinstance(node, Uplink) else {}
@@ -377,9 +376,9 @@ def with_vlan_network(source: Sender, headers: Headers) -> Sender:
 
 
 def _ingress_vlan_header(source: Sender, to: Sender | None, translated: bool) -> Headers:
-    """Return the VLAN tag that an incoming packet needs in order to reach its destination.
+    """Choose the VLAN tag for a traced packet that arrives through an uplink.
 
-    `translated` is true if the destination IP address is an external NAT address.
+    `translated` is true if the packet is addressed to an external NAT address.
     """
     node = source.topology.nodes.get(source.end)
     outer = (

@@ -1,9 +1,10 @@
-"""Follow a packet across links, tunnels and conntrack by running `ofproto/trace` on each switch.
+"""Follow a packet across links, tunnels and conntrack by running `ofproto/trace` repeatedly.
 
-One run of `ofproto/trace` ends when the packet leaves for another bridge or enters conntrack. This module
-then starts another run. After a veth pair or a tunnel, the new run uses the headers with which the packet
-left. After conntrack, the new run starts in the table in which processing resumes. Open vSwitch does not look
-up the conntrack state, so this module supplies the state. The module never simulates flows itself.
+A run ends when the packet leaves through a veth pair or a tunnel. This module then starts a new run on the
+next bridge, with the packet's current headers.
+
+A run also ends when the packet enters conntrack. This module looks up the conntrack state, which
+`ofproto/trace` cannot do, and continues in the next table. All flow matching is left to Open vSwitch.
 """
 
 from __future__ import annotations
@@ -76,8 +77,8 @@ MAX_TRACES = 256
 MAX_TRACES_PER_PORT = 4
 """These limits stop the trace of a packet that is in a forwarding loop.
 
-A trace may run `MAX_TRACES` commands, plus `MAX_TRACES_PER_PORT` for each switch port. The limit grows with
-the ports, because a flooded packet needs one command for each port that uses conntrack.
+`ofproto/trace` runs at most `MAX_TRACES` times, plus `MAX_TRACES_PER_PORT` times per switch port. The
+per-port allowance is for flooded packets, which may need a separate run for each output port.
 """
 
 VID_PRESENT = 0x1000
@@ -127,8 +128,9 @@ class _PendingTrace(NamedTuple):
 class Walker:
     """A tracer that follows one packet through all bridges on its path.
 
-    To follow the packet through tunnels to remote hosts, pass the callback `cross`. To trace a reply, pass
-    the expected conntrack states in `remembered`, and the request's NAT translations in `translations`.
+    `cross` is a callback that loads the bridges of a remote host. Two arguments are used only for tracing a
+    reply: `remembered` holds the expected conntrack states, and `translations` holds the NAT translations of
+    the request.
     """
 
     def __init__(
@@ -167,14 +169,15 @@ class Walker:
             return walk
 
     def asking(self, bridge: str, port: int) -> Generator[Command, str, Walk]:
-        """Trace the packet like `from_port`, but let the caller run the commands in batches.
+        """Trace the packet as a generator, so that the caller can batch the commands of many traces.
 
-        The generator yields each trace command, and the caller sends back the output.
+        The generator yields each `ofproto/trace` command. The caller runs the command and sends back its
+        output.
         """
         fields = {**self._packet.fields, "in_port": str(port)}
         self._pending.append(_PendingTrace(bridge, flow_text(fields), None, -1))
         traces = 0
-        # The allowed number of trace commands grows as the trace discovers more switch ports.
+        # Recompute the limit in each iteration, because reaching another host adds more ports.
         while self._pending and traces < MAX_TRACES + MAX_TRACES_PER_PORT * len(self._names.ports):
             traces += 1
             todo = self._pending.popleft()
@@ -203,7 +206,7 @@ class Walker:
             raise Unreachable(f"cannot parse the trace output of Open vSwitch: {error}") from error
         if todo.only_if_translated:
             if not any(fork.table in TRANSLATED_TABLES for fork in traced.forks):
-                return  # Ignore a standby NAT gateway, because only the active gateway gets the frame.
+                return  # Skip a standby NAT gateway, because real frames go only to the active gateway.
             self._untranslated = None
         offset = len(self._walk.steps)
         self._walk.commits |= traced.commits
@@ -232,9 +235,9 @@ class Walker:
             self._walk.ends.append(offset + len(traced.steps) - 1)
 
     def _to_unresolved_next_hop(self, traced: Traced) -> bool:
-        """Record that the packet leaves through the uplink, although its next hop is unresolved.
+        """Record that the packet leaves through the uplink, although the next hop's MAC is unknown.
 
-        Real packets will take this path as soon as the switch has learned the MAC address of the next hop.
+        Real packets will take this path as soon as the switch has learned the MAC address.
         """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final)
@@ -247,9 +250,9 @@ class Walker:
         return True
 
     def _to_possible_holders(self, traced: Traced) -> bool:
-        """Trace a packet for a virtual IP to every interface that shares this address.
+        """Continue the trace to every interface that shares the destination's virtual IP.
 
-        The trace tries all of them, because the switch has not yet learned which interface is active.
+        This is needed while the switch has not yet learned which interface currently holds the address.
         """
         last = len(self._walk.steps) - 1
         step, fields = self._walk.steps[last], headers(traced.final, registers=True)
@@ -281,7 +284,7 @@ class Walker:
         self._pending.append(_PendingTrace(bridge, flow_text(fields), measured.table, offset + measured.step))
 
     def _append_steps(self, steps: Sequence[TraceStep], after: int) -> None:
-        """Add flow table lookups to the traced path, as a chain that continues from index `after`."""
+        """Append steps to the traced path. `after` is the index of the step that precedes them."""
         for number, step in enumerate(steps):
             self._walk.before.append(len(self._walk.steps) - 1 if number else after)
             self._walk.steps.append(step)
@@ -319,7 +322,7 @@ class Walker:
     def _cross_lan(self, output: Output, uplink: str, fields: dict[str, str], exit_: Exit) -> bool:
         """Follow a frame across the physical LAN to the uplinks of the other hosts.
 
-        Return False if the frame may go to devices outside the topology.
+        Return True only for a unicast frame that another host of the topology receives.
         """
         spec = self._names.bridges.get(output.bridge)
         lans = None if spec is None else self._names.lans.get(spec.owner.topology)
@@ -358,8 +361,8 @@ class Walker:
 
     def _resume(self, fork: Fork, offset: int) -> None:
         if fork.table == NAT_FRAGMENTS.id and "pkt_mark" in fork.flow:
-            # An IP fragment passes table nat_fragments twice (see openflow_apps/nat/fragments.py).
-            # Only a fragment's second pass through the table matters, and that pass has no pkt_mark.
+            # Each IP fragment visits the `nat_fragments` table twice (openflow_apps/nat/fragments.py).
+            # Skip a fragment's first visit, which can be recognised by its pkt_mark.
             return
         zone_field = re.search(r"ct_zone=(0x[0-9a-f]+|\d+)", fork.flow)
         zone = int(zone_field[1], 0) if zone_field else 0
@@ -369,8 +372,8 @@ class Walker:
         fields = headers(fork.flow, registers=True) | {"in_port": port[1] if port else "0"}
         tracked = {"ct_state": lookup.state, "ct_zone": str(zone), "ct_mark": hex(lookup.mark)}
         if fork.table in TRANSLATED_TABLES:
-            # `ofproto/trace` simulates NAT, but never for a reply.
-            # Undo the NAT that `ofproto/trace` simulated, and compute the translation here instead.
+            # The NAT simulation of `ofproto/trace` does not work for reply packets.
+            # Restore the packet's original addresses and ports, and apply NAT here instead.
             fields |= {name: text for name, text in self._packet.fields.items() if name in TRANSLATED_FIELDS}
             translation = self._translation(fork, zone, fields, offset)
             if translation is not None:

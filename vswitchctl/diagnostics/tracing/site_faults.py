@@ -118,7 +118,7 @@ class SiteFaults:
                 HealthView.model_validate_json(line)
                 for line in self._peers.ask(host, _HEALTH_REQUEST).lines()
             ]
-        except UserError:  # An older release lacks the health API, so the host's faults are unknown.
+        except UserError:  # Report no faults for a host whose daemon is too old to have the health API.
             return ()
         except Unreachable as error:
             return (silent_host(host, error),)

@@ -54,9 +54,10 @@ from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
 class TraceService:
-    """The service that traces packets. It is thread-safe.
+    """A thread-safe service that computes the path that a packet would take.
 
-    The traced packet is never sent, but the hosts on its path may send health probes.
+    The packet itself is never sent. However, a trace checks the health of each host, and those checks may
+    send probe packets.
     """
 
     def __init__(
@@ -175,10 +176,10 @@ def _trace_service_reply(
 
 
 def _describe_undeclared_destination(forth: Way, source: Sender, address: str) -> Way:
-    """Reword a trace result to say only where the packet leaves the topology.
+    """Adjust the text of a trace result for a destination address that is not in the topology.
 
-    This is used if the topology does not declare the destination address. The trace then cannot confirm that
-    the destination exists.
+    The trace cannot know whether a device has that address. The new text therefore says only where the packet
+    leaves the topology.
     """
     exits = " and ".join(sorted(exits_to_undeclared(source).intersection(forth.reached)))
     sentence = (
@@ -221,16 +222,16 @@ def _trace_direction(
     answered: Walk | None = None,
     told: GivenConnection | None = None,
 ) -> tuple[Way, Walk]:
-    """Trace a packet in one direction, and return the report for the user and the raw path.
+    """Trace a packet in one direction. Return a readable report and the raw trace steps.
 
-    To trace a reply, pass the path of the request in `answered`.
+    If the packet is a reply, `answered` holds the trace of the request.
     """
     stopped_hosts: list[HostDown] = []
 
     def cross(node: str) -> HostNames:
         try:
             return hosts.cross(source.stored, node)
-        except HostDown as error:  # Skip a host that is down, because another path may still work.
+        except HostDown as error:  # Continue without a failed host, because another path may work.
             stopped_hosts.append(error)
             return hosts.names.without_bridge(node)
 
@@ -275,10 +276,10 @@ def _trace_direction(
 
 
 def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -> tuple[Destination, str]:
-    """Decide which receivers count as success for a packet that is traced to an IP address.
+    """Decide where a packet must arrive to count as delivered, given only its destination IP.
 
-    For example, the receiver can be an uplink or the next hop of a route. Return the receivers and a name for
-    display.
+    For example, the packet may have to reach an uplink or the next hop of a route. The result also includes a
+    display name for the destination.
     """
     if any(service.endpoint(source.network) in walk.reached for service in _services()):
         return Destination(frozenset(), anything=True), address
@@ -293,7 +294,7 @@ def _address_goal(walk: Walk, source: Sender, goal: Destination, address: str) -
 
 
 def _outer_endpoint(walk: Walk, source: Sender, address: str) -> str:
-    """Return the endpoint that has `address` and received the packet after NAT, or '' if none."""
+    """Return the endpoint with IP address `address` if the packet reached it through NAT, or ''."""
     for end in walk.reached if walk.translations else ():
         interface = source.topology.interface(end)
         if interface is not None and address in _addresses(interface.ip, 4):
@@ -346,10 +347,10 @@ def _parse_given_connection(request: TraceRequest, packet: Packet) -> GivenConne
 
 
 def _find_receiver(names: HostNames, source: Sender, walk: Walk, otherwise: Sender | None) -> Sender | None:
-    """Return the only endpoint that received the packet, or None if there is not exactly one.
+    """Return the endpoint that received the packet, or None unless there is exactly one receiver.
 
-    A trace cannot see inside a Linux bridge. An endpoint behind a Linux bridge is assumed to receive the
-    packet if it is the intended destination (the argument `otherwise`).
+    `otherwise` is the intended destination. A trace cannot see inside a Linux bridge, so reaching the
+    destination's Linux bridge counts as reaching the destination.
     """
     if len(walk.reached) != 1:
         return None
@@ -385,13 +386,13 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
         for end, interface in topology.endpoints().items():
             if interface.network == network and address in _addresses(interface.ip, version):
                 hosts.meet(f"{topology.name}/{end}")
-                with suppress(UserError):  # An endpoint that is currently disconnected is skipped.
+                with suppress(UserError):  # Skip an endpoint that is currently disconnected.
                     return find_sender(hosts.names, f"{topology.name}/{end}")
     return None
 
 
 def _find_nat_target(source: Sender, address: str, request: TraceRequest, headers: Headers) -> str | None:
-    """Return the internal interface that receives the traffic for an external NAT address, or None."""
+    """Return the interface to which NAT forwards the packets for an external address, or None."""
     protocol = protocol_word(headers) or request.protocol
     port = int(headers.get(f"{protocol}_dst") or request.port or 0)
     nat_target = find_nat_target(source.topology, address, protocol, port)
@@ -399,10 +400,10 @@ def _find_nat_target(source: Sender, address: str, request: TraceRequest, header
 
 
 def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> frozenset[str]:
-    """Return the endpoints that share a virtual IP, as possible destinations of a trace.
+    """Return the endpoints that share a virtual IP.
 
-    Only the networks beyond the sender's router are searched. If an endpoint is behind a Linux bridge, that
-    bridge is returned instead.
+    The search covers the networks of the sender's router, except the sender's own network. An endpoint on a
+    Linux bridge is represented by that bridge.
     """
     address, topology = address_of(text), source.topology
     routers = router_of(topology)
@@ -411,7 +412,7 @@ def _find_virtual_ip_holders(hosts: Hosts, source: Sender, text: str | None) -> 
         if network != source.network and routers[network] == routers.get(source.network):
             for end in possible_holders(topology, network, address):
                 receiver = end
-                # Include the endpoint even if it is disconnected or its host is down.
+                # If the lookup fails, for example because a host is down, use the endpoint's own name.
                 with suppress(UserError, Unreachable):
                     hosts.meet(f"{topology.name}/{end}")
                     receiver = find_sender(hosts.names, f"{topology.name}/{end}").via or end
@@ -425,10 +426,10 @@ def _addresses(texts: Iterable[str], version: int) -> list[str]:
 
 
 def _build_goal(source: Sender, to: Sender | None) -> Destination:
-    """Return the places at which a packet counts as delivered.
+    """Return where a traced packet must arrive to count as delivered.
 
-    A packet for an endpoint must reach the endpoint or its Linux bridge. Any other packet must reach an
-    uplink or a Linux bridge.
+    If the destination is a known endpoint, the packet must reach that endpoint or its Linux bridge.
+    Otherwise, reaching an uplink or a Linux bridge is enough.
     """
     if to is not None:
         same_network = (to.topology.name, to.network) == (source.topology.name, source.network)

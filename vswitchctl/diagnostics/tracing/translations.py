@@ -1,7 +1,7 @@
-"""Determine the NAT translation of a traced packet from conntrack, or else from the flow's actions.
+"""Determine how NAT rewrites a traced packet.
 
-A run of `ofproto/trace` ends when the packet enters conntrack, and does not apply the translation that
-conntrack has stored.
+`ofproto/trace` ignores the translations that conntrack has stored, so this module looks them up. For a new
+connection, the module uses the flow's `nat` action.
 """
 
 from __future__ import annotations

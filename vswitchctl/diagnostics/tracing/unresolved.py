@@ -1,4 +1,4 @@
-"""Help to trace a packet when the switch has not yet learned the next hop's MAC address."""
+"""Helper functions for tracing a packet while the next hop's MAC address is still unknown."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ def unresolved_address(walk: Walk, step: int, fields: Mapping[str, str]) -> str:
     """Return the address for which the gateway would send an ARP request or a neighbour solicitation."""
     words = NEXT_HOP_WORDS if "ipv6_dst" in fields else NEXT_HOP_WORDS[:1]
     packed = b"".join(walk.register(word, step).to_bytes(4) for word in words)
-    # The trace shows no next hop for a virtual IP, because it omits values that are copied to registers.
-    # If the trace shows no next hop, use the packet's destination address.
+    # Use the packet's destination address if the trace shows no next hop.
+    # A virtual IP is copied into the next-hop register, and `ofproto/trace` does not show copied values.
     return str(ip_address(packed)) if any(packed) else fields.get("nw_dst") or fields.get("ipv6_dst", "")
 
 
 def is_unresolved_neighbour(walk: Walk, step: int) -> bool:
-    """Check whether a trace step is a failed MAC address lookup in a NAT router's external subnet."""
+    """Check whether a NAT router failed to find an external neighbour's MAC address in this step."""
     return walk.steps[step].table == OUTER_LEARNED.id and walk.steps[step].priority is None
 
 

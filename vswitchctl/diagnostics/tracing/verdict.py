@@ -220,10 +220,9 @@ def _format_endpoints(ends: Set[str]) -> str:
 
 
 def _rank_drop(step: TraceStep) -> int:
-    """Return a sort key that decides which drop is reported if several packet copies are dropped.
+    """Rank a drop, so that a trace with several drops can report the most relevant one.
 
-    A drop by a policy, such as an ACL, ranks above a failed lookup. Otherwise, the later OpenFlow table ranks
-    higher.
+    Drops by a policy, such as an ACL, rank highest. Ties go to the drop in the later OpenFlow table.
     """
     is_policy = any(step.table in hooks.policy_tables for hooks in load_hooks(TraceHooks).values())
     return step.table + (1000 if is_policy else 0)

@@ -12,7 +12,7 @@ from vswitchctl.topology.similar_names import suggest_name
 def vm_endpoints(intent: Intent, text: str) -> list[tuple[Stored, str]]:
     """Return the interfaces of the VM named 'NETWORK/DOMAIN' or 'TOPOLOGY/NETWORK/DOMAIN'.
 
-    Node names have the similar form 'TOPOLOGY/NODE'. If the name matches a node, the result is empty.
+    If the text is also a valid 'TOPOLOGY/NODE' name, the node takes precedence and the result is empty.
     """
     first, _, rest = text.partition("/")
     if not rest or (first in intent and split_end(rest)[0] in intent[first].topology.nodes):

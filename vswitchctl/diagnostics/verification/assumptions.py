@@ -37,7 +37,7 @@ def external_bridges(topology: Topology) -> Iterator[tuple[str, str]]:
 
 
 def assumptions(topology: Topology, protections: Iterable[ProtectionView]) -> Iterator[AssumptionView]:
-    """Yield the untested assumptions on which the result of the `verify` command depends."""
+    """Yield the conditions that the `verify` command assumes but does not test."""
     yield AssumptionView(kind="trusted-hosts", text=TRUSTED_HOSTS_TEXT)
     for entity, text in external_bridges(topology):
         yield AssumptionView(kind="external-bridge", entities=(entity,), text=text)

@@ -1,4 +1,4 @@
-"""Collect the pairs of endpoints that cannot communicate because of a fault, grouped by fault."""
+"""Record which pairs of endpoints are cut off by each fault, such as a failed link."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class BlockedPairs:
         )
 
     def other_faults(self, faults: Sequence[HealthView]) -> tuple[FaultView, ...]:
-        """Return the faults that cause packet loss but affect none of the tested endpoint pairs.
+        """Return the faults that can drop packets but did not affect any test.
 
         Faults with the same cause are reported once.
         """

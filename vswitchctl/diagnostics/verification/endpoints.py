@@ -70,7 +70,7 @@ class RoutingTable:
     ways: tuple[RouterRoute, ...]
     gateways: frozenset[Address]
     entered: frozenset[tuple[str, int]]
-    """The networks in which the router has a gateway address, as (network name, IP version) pairs."""
+    """This set has a (network name, IP version) pair for each gateway address of the router."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,7 @@ def placed_endpoints(topology: Topology) -> tuple[PlacedEndpoint, ...]:
             continue
         name, network = split_end(end)[0], interface.network
         node = topology.nodes[name]
-        # `Topology.endpoints` returns only interfaces of an `EndpointNode`, so this assertion cannot fail.
+        # The assertion is only for the type checker: every endpoint belongs to an `EndpointNode`.
         assert isinstance(node, EndpointNode)  # noqa: S101
         switch = links.attached.get(network, {}).get(end, "")
         router = tables.get(routers.get(network, ""))
@@ -235,9 +235,10 @@ def routing_tables(topology: Topology) -> dict[str, RoutingTable]:
 
 
 def _find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tuple[str, ...]]:
-    """Map each switch to the Open vSwitch bridges that route its packets.
+    """Map each switch to the Open vSwitch bridges that act as its router.
 
-    An Open vSwitch bridge routes its own packets. A Linux bridge uses the nearest Open vSwitch bridges.
+    An Open vSwitch bridge maps to itself. A Linux bridge does not route, so it maps to the nearest Open
+    vSwitch bridges.
     """
     bridges: dict[str, tuple[str, ...]] = {}
     import networkx as nx
@@ -264,9 +265,9 @@ def _find_routing_bridges(topology: Topology, links: LinkIndex) -> dict[str, tup
 def _find_routable_components(
     parts: NetworkComponents, router: RoutingTable, bridges: tuple[str, ...], topology: Topology, network: str
 ) -> frozenset[tuple[str, int]]:
-    """Return the layer 2 segments into which the given bridges can route packets.
+    """Return the layer 2 segments that a router can reach from the given bridges.
 
-    Each segment is identified by its network name and an index.
+    Each segment is a pair of a network name and a segment number.
     """
     networks = topology.routers[router.name].networks
     return frozenset(

@@ -41,7 +41,7 @@ Port security uses these ports to drop the packets of rogue DHCP servers.
 class Why(StrEnum):
     """The reason why a packet is expected to be delivered or dropped.
 
-    REACHES means that a rule allows the packet or that nothing blocks it.
+    `REACHES` means that the packet is delivered. All other values are reasons for a drop.
     """
 
     REACHES = "reaches"
@@ -165,10 +165,10 @@ class ExpectedMatrix:
         )  # fmt: skip
 
     def _nat_identity(self, endpoint: PlacedEndpoint) -> tuple[str, int]:
-        """Return how an endpoint behind NAT appears from outside, as (external network, bit mask).
+        """Return an endpoint's external NAT network, and a bit mask for its external IP address.
 
-        The bit mask says which addresses in ACL rules match the endpoint's external address. The mask is 0
-        without NAT.
+        Each bit stands for an address or prefix that ACL rules refer to. A bit is set if the external address
+        matches.
         """
         network, address = self._outside.get(endpoint.end, ("", 0))
         return network, self._rulings.bits(4, address) if address else 0
@@ -188,10 +188,9 @@ class ExpectedMatrix:
         return self._verdicts[a, b]
 
     def of_classes(self, source: int, to: int) -> tuple[Verdict, ...] | None:
-        """Predict for each kind of traffic whether it passes between two groups of endpoints.
+        """Predict which kinds of traffic can pass from one group of endpoints to another.
 
-        Return None if there is nothing to test, for example because both groups contain only the interfaces
-        of one VM.
+        Return None if all the endpoints belong to the same node, such as one VM.
         """
         pair = next(self.pairs_of(source, to), None)
         return None if pair is None else self.verdicts(*pair)
@@ -255,9 +254,9 @@ class ExpectedMatrix:
         return None if reverse is None else reverse._replace(back=True, at_source=not reverse.at_source)
 
     def _check_nat_path(self, a: PlacedEndpoint, b: PlacedEndpoint) -> Verdict | None:
-        """Check that endpoint `a` has a route through NAT to endpoint `b`. Return the failure, or None.
+        """Return why endpoint `a` has no route through NAT to endpoint `b`, or None if it has a route.
 
-        The return path needs no check, because the NAT address is in the same network as `b`.
+        The return path is not checked, because `b` replies to a NAT address in its own network.
         """
         router = self._router_of[a.network]
         hop = _next_hop(a, (4, b.addresses[4]))
@@ -347,9 +346,9 @@ class ExpectedMatrix:
 
 
 def _next_hop(a: PlacedEndpoint, address: Address) -> Address | None:
-    """Return an endpoint's next hop for an address by longest prefix match, or None without a route.
+    """Look up an address in an endpoint's routing table, and return the next hop or None.
 
-    An on-link address is its own next hop.
+    For a directly connected destination, the result is the address itself.
     """
     matching_routes = [route for route in a.routes if route.to.holds(address)]
     if not matching_routes:
@@ -365,7 +364,7 @@ def _denial_verdict(ruling: Ruling, *, is_reply: bool = False, at_source: bool =
 
 
 def _check_rogue_dhcp(a: PlacedEndpoint, b: PlacedEndpoint, traffic: Traffic) -> Verdict | None:
-    """Check whether port security drops a packet or its reply as traffic of a rogue DHCP server.
+    """Check whether the protection against rogue DHCP servers drops a packet or its reply.
 
     Return the reason for the drop, or None if the traffic passes.
     """

@@ -38,7 +38,10 @@ def run_switch_commands(commands: Unixctl, asked: SwitchCommands) -> SwitchAnswe
 
 
 class HostUnavailable(UserError):
-    """A packet's path leads to a host that cannot be queried. `fault` is set if that host is down."""
+    """Raised if a trace reaches a host that cannot be queried.
+
+    If the host is down, `fault` describes the failure.
+    """
 
     fault: HealthView | None = None
 
@@ -82,10 +85,9 @@ class Switches:
             self._mark_unavailable(host, error)
 
     def cross(self, node: str) -> HostNames:
-        """Return the known bridges and ports, after checking that the node's host is available.
+        """Check that a trace can continue on the host that runs `node`.
 
-        A trace calls this method before it continues on another host. Raise HostUnavailable if that host
-        cannot be queried.
+        Return the names of all known bridges and ports. Raise HostUnavailable if the host cannot be queried.
         """
         silent = self._unavailable.get(self._host_by_node.get(node, ""))
         if silent is not None:

@@ -21,8 +21,8 @@ from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_cl
 class Reason(NamedTuple):
     """The reason why two endpoints gain or lose connectivity when the topology changes.
 
-    `traffic` lists the affected kinds of traffic, as indexes into `Impact.traffic`. `stays` is false if the
-    change adds or deletes one of the endpoints.
+    `traffic` holds the indexes of the affected traffic types in `Impact.traffic`. `stays` is true if both
+    endpoints exist before and after the change.
     """
 
     gained: bool
@@ -34,9 +34,10 @@ class Reason(NamedTuple):
 
 
 class Line(NamedTuple):
-    """A report line that groups the endpoint pairs whose connectivity changes for the same reason.
+    """One line in the report of connectivity changes.
 
-    `pairs` is the number of pairs. `source` and `to` name the first pair as an example.
+    The line covers all endpoint pairs that are affected for the same reason. `pairs` counts these pairs, and
+    `source` and `to` give one example.
     """
 
     reason: Reason
@@ -46,7 +47,7 @@ class Line(NamedTuple):
 
 
 class JointClass(NamedTuple):
-    """The group number of an endpoint in the old topology and in the new topology.
+    """Identifies the group that an endpoint belongs to before and after a topology change.
 
     Endpoints with the same routing and ACLs form a group. `old` is None for an added endpoint, and `new` is
     None for a deleted endpoint.
@@ -70,16 +71,16 @@ class Impact:
     lines: tuple[Line, ...]
 
     def count(self, *, gained: bool) -> int:
-        """Count the endpoint pairs that gain or lose connectivity, once for each kind of traffic."""
+        """Count the (source, destination, traffic type) combinations that gain or lose connectivity."""
         return sum(
             line.pairs * len(line.reason.traffic) for line in self.lines if line.reason.gained is gained
         )
 
     @property
     def ending(self) -> int:
-        """Count the endpoint pairs whose open connections the topology change would cut.
+        """Count the (source, destination, traffic type) combinations that a topology change blocks.
 
-        A pair counts once for each kind of traffic. Deleted endpoints do not count.
+        Endpoints that the change deletes are ignored.
         """
         return sum(
             line.pairs * len(line.reason.traffic)
@@ -161,7 +162,7 @@ def _verdicts(
 
 
 def count_pairs(sources: Iterable[PlacedEndpoint], targets: Iterable[PlacedEndpoint]) -> int:
-    """Count the (source, target) pairs, except pairs within one node, such as a single VM."""
+    """Count the (source, target) pairs in which the two endpoints belong to different nodes."""
     sources_by_node, targets_by_node = _count_by_node(sources), _count_by_node(targets)
     same_node_pairs = sum(count * targets_by_node.get(node, 0) for node, count in sources_by_node.items())
     return sum(sources_by_node.values()) * sum(targets_by_node.values()) - same_node_pairs

@@ -22,10 +22,7 @@ TenantPair = tuple[str, str]
 
 @dataclass
 class Isolation:
-    """A checker that inspects packet traces for leaks between tenants.
-
-    It inspects all packets that `verify` traces, whatever the purpose of the trace.
-    """
+    """Checks every packet that the `verify` command traces for leaks between tenants."""
 
     stored: Stored
     implied: ExpectedMatrix
@@ -39,8 +36,7 @@ class Isolation:
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
         """Select the pairs of tenants for the isolation report.
 
-        A full verification reports all tenants. A partial verification reports only the tenants of the tested
-        endpoints.
+        If the user tests only some endpoints, the report covers only the tenants of those endpoints.
         """
         is_complete = len(sources) == len(targets) == len(self.implied.endpoints)
         tenants = [{self.implied.endpoints[end].tenant for end in ends} for ends in (sources, targets)]
@@ -69,7 +65,7 @@ class Isolation:
                 self._false.setdefault(pair, self._counterexample(source, reached, packet, walk))
 
     def lose(self, source: str) -> None:
-        """Count a packet whose trace is incomplete because a host on its path cannot be queried."""
+        """Record that a packet could not be fully traced because a host was unavailable."""
         tenant = self.implied.endpoints[source].tenant
         self._lost[tenant] = self._lost.get(tenant, 0) + 1
 
@@ -109,8 +105,8 @@ class Isolation:
     def views(self, exposed: int = 0) -> tuple[IsolationView, ...]:
         """Report for each pair of tenants whether they are isolated from each other.
 
-        `exposed` counts the security gaps outside OpenFlow, such as a missing packet filter on a host. With
-        any gap, isolation is not proven.
+        `exposed` is the number of security problems on the hosts, such as missing packet filters. Isolation
+        counts as proven only if this number is 0.
         """
         return tuple(self._view(*pair, exposed) for pair in self._asked)
 

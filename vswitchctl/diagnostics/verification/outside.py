@@ -50,7 +50,7 @@ _TEST_TRAFFIC = (
         for port in (443, 53)
     ),
 )
-"""These kinds of traffic are tried in order, to find a test packet that an endpoint's ACLs allow."""
+"""The candidate packets for a NAT test. The test uses the first one that the ACLs allow."""
 
 
 def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
@@ -67,7 +67,7 @@ def find_nat_paths(topology: Topology) -> Iterator[NatPath]:
 
 
 class _RouterNatPaths:
-    """A helper that lists which endpoints have inbound or outbound NAT access through one router.
+    """Lists the inbound and outbound NAT paths through one router.
 
     `via` is the router's next hop in the external network.
     """

@@ -1,4 +1,4 @@
-"""Build the test packets of a verification, both normal packets and packets that an attacker might send."""
+"""Build the test packets for the `verify` command, including packets that an attacker might send."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ FIRST_DYNAMIC_PORT = 49152
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
-"""If traffic is blocked for one of these reasons, `verify` also tries an attacker's packets."""
+"""If tenant or network isolation should block traffic, `verify` also tests forged packets."""
 
 
 @dataclass(frozen=True)
 class SentPacket(Packet):
     """A test packet of any protocol.
 
-    For an IP protocol without special support, such as GRE, the field `other` holds the protocol number.
-    Conntrack tracks these protocols without port numbers.
+    For a less common IP protocol, such as GRE, the field `other` holds the protocol number. Conntrack tracks
+    these protocols without port numbers.
     """
 
     other: str = ""
@@ -102,10 +102,10 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
 
 
 def _client_port(way: NatPath, topology: Topology) -> int:
-    """Choose the TCP or UDP source port of an inbound test packet.
+    """Choose a source port that makes port forwarding send a test packet to the desired backend.
 
-    Port forwarding with several backends selects the backend by source port (see
-    openflow_apps/nat/conntrack_actions.py). The chosen port steers the packet to the endpoint under test.
+    If there are several backends, the router selects one by the packet's TCP or UDP source port (see
+    openflow_apps/nat/conntrack_actions.py).
     """
     if not way.service:
         return SOURCE_PORT

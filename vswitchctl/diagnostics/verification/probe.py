@@ -99,8 +99,8 @@ def _open_sockets(topology: Topology, absent: Collection[str], stack: ExitStack)
 
 def _open_socket(end: str, device: str, stack: ExitStack) -> socket.socket:
     """Open a raw socket on an endpoint's device. Raise UserError if the device does not exist."""
-    # A packet socket with protocol 0 receives nothing until it is bound.
-    # bind() sets the device and the EtherType together, so no frame from another device is received.
+    # Open the packet socket with protocol 0, so that it receives no frames before bind().
+    # After bind(), the socket receives only the probe frames of this one device.
     sock = stack.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0))
     try:
         sock.bind((device, ETHERTYPE))

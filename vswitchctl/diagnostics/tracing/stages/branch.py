@@ -59,8 +59,8 @@ def _next_ids(step: TraceStep) -> set[int]:
 def leads_to(step: TraceStep, *tables: Table) -> bool:
     """Check whether a trace step sends the packet to one of the given OpenFlow tables.
 
-    Features can add their own tables to a pipeline stage. This check treats an added table as the stage's
-    entry table.
+    A pipeline stage can consist of several tables. A jump to any of them counts as a jump to the stage's
+    first table.
     """
     targets = filter(None, map(find_table, _next_ids(step)))
     target_ids = {target.stage.entry_id if target.stage else target.id for target in targets}
@@ -68,5 +68,5 @@ def leads_to(step: TraceStep, *tables: Table) -> bool:
 
 
 def is_flood(step: TraceStep) -> bool:
-    """Check whether a trace step floods the packet to the ports of the packet's network."""
+    """Check whether a trace step floods the packet."""
     return step.table == FLOOD.id and any("resubmit" in action for action in step.actions)

@@ -14,7 +14,7 @@ from vswitchctl.model.views.trace import Stage
 def crossing_stage(context: Context, number: int, far_bridge: str) -> Stage | None:
     """Describe the link, tunnel or LAN over which a traced packet reaches the next bridge."""
     output, names = context.walk.outputs.get(number), context.hosts.names
-    # Report no link if the packet re-enters the same bridge, as it does for a VLAN interface.
+    # A packet that re-enters the same bridge crosses no link. This happens with VLAN interfaces.
     if output is None or output.bridge == far_bridge:
         return None
     for hooks in load_hooks(TraceHooks).values():
@@ -45,7 +45,8 @@ def exit_stage(context: Context, number: int, end: str) -> Stage | None:
     if not isinstance(node, Uplink):
         return None
     output = context.walk.outputs.get(number)
-    # If the next hop is unresolved, the trace has no output action, so use the uplink's configured VLAN.
+    # The trace has no output action while the next hop's MAC address is unknown.
+    # Without an output action, take the VLAN tag from the uplink's configuration.
     vlan = output.vid if output is not None else node.trunk.get(context.network(number))
     text = f"the packet leaves {context.place(bridge)} through uplink {end} ({_tagging(vlan)})"
     return context.stage("vlan", bridge, text, vlan=vlan)

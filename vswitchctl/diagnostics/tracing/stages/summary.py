@@ -41,7 +41,7 @@ def build_stages(context: Context, to: str, goal: Destination, arrived: Sequence
     elif decision.verdict in ("delivered", "elsewhere", "answered"):
         end = ends[0] if ends else ""
         if context.topology.interface(end) and not any(stage.kind == "inbound-acl" for stage in stages):
-            # A flooded packet skips the ACL tables on its way to an endpoint that has no ACLs.
+            # Add the "no ACL" entry explicitly, because a flooded packet can skip the ACL tables.
             stages.append(context.stage("inbound-acl", walk.steps[last].bridge, f"no ACL on {end}"))
         stages += filter(None, _arrival_stages(context, last, to, end))
     elif not stages[-1].stops:
@@ -85,7 +85,7 @@ def _path_stages(context: Context, visits: list[Visit]) -> Iterator[Stage]:
 
 
 def _shared_stages(context: Context, visits: list[Visit], ends: Sequence[str]) -> Iterator[Stage]:
-    """Describe the path of a packet with several receivers, up to the point where it branches."""
+    """Describe the part of a flooded packet's path that all copies of the packet share."""
     walk = context.walk
     branches = [
         {number for visit in visits_up_to(walk, walk.reached[end]) for number in visit} for end in ends
@@ -146,9 +146,9 @@ def _arrival_stages(context: Context, last: int, to: str, end: str) -> Iterator[
 
 
 def _loss_stages(context: Context, loss: Loss) -> Iterator[Stage]:
-    """Yield the trace summary entries that say where a packet is lost because of a fault.
+    """Describe where a fault, such as a failed link, drops a traced packet.
 
-    The entries omit the details of the fault, because a tenant may not be allowed to see them.
+    The description omits the details of the fault, because a tenant may not be allowed to see them.
     """
     bridge = context.walk.steps[loss.step].bridge if loss.step >= 0 else context.source.bridge
     link = None
