@@ -29,11 +29,11 @@ class Worker:
     def __init__(self, name: str, work: Callable[[], float | None], settle: float = 0.0) -> None:
         """Create a worker that calls the function `work` in a background thread.
 
-        `work` returns the number of seconds until its next run, or None to wait until `wake` is called. If
-        `work` raises VswitchctlError, the worker retries.
+        `work` returns the delay in seconds until its next run, or None to run again only after `wake`. The
+        worker retries if `work` raises an exception.
 
-        `settle` is the number of seconds to wait after `wake` is called. This delay merges a burst of
-        requests into one run, and lets more urgent tasks finish first.
+        `settle` is a delay in seconds between `wake` and the run. It combines a burst of requests into one
+        run, and lets more urgent tasks finish first.
         """
         self._name = name
         self._work = work
@@ -75,7 +75,7 @@ class Worker:
             except VswitchctlError as error:
                 LOG.warning("the background task '%s' failed and will be retried: %s", self._name, error)
                 timeout = RETRY_SECONDS
-            except Exception:  # The worker must continue after an internal error.
+            except Exception:  # Keep the thread running even if the task has a bug.
                 LOG.exception(
                     "the background task '%s' failed with an internal error and will be retried", self._name
                 )

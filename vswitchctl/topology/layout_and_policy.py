@@ -11,10 +11,10 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 
 
 class LayoutSplitter:
-    """Splits a topology into two halves: the ACLs and groups, and everything else.
+    """Splits a topology into its firewall policy (ACLs and groups) and everything else.
 
-    If a half has not changed since the previous call, the same object is returned again. This keeps the
-    caches in `memo.py` valid, because they compare their arguments by identity.
+    An unchanged part is returned as the same object as in the previous call. This avoids misses in the caches
+    of `memo.py`, which compare their arguments with `is`.
     """
 
     def __init__(self) -> None:

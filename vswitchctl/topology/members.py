@@ -1,8 +1,8 @@
-"""Add nodes to a topology for the VMs that join its networks through libvirt.
+"""Add VMs that are configured only in libvirt to a topology.
 
-A VM joins a network by naming the network in its libvirt XML, and needs no entry in the topology file. Each
-NIC that joins in this way is called a *member* (see `model/state/members.py`). A NIC is refused if it
-conflicts with the topology file.
+A VM needs no entry in the topology file if its libvirt XML names one of the topology's networks. The code
+calls each of these NICs a *member* of the network (see `model/state/members.py`). A NIC is rejected if it
+conflicts with the topology file, for example by reusing a MAC address.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ Tenants can read this message, so it does not reveal which tenant uses the addre
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-Interfaces in the topology file get low zone numbers. NICs that are configured only in libvirt get numbers
-from the upper half of the range. Meter IDs are divided in a similar way. See `intent/allocation.py`.
+Low numbers go to the interfaces in the topology file. The upper half of the range goes to NICs that are
+configured only in libvirt. See `intent/allocation.py`.
 """
 
 
@@ -78,7 +78,7 @@ class MemberNodes:
     """
 
     def __init__(self) -> None:
-        # Cache a plain function. A bound method would form a reference cycle and leak old topologies.
+        # Avoid a bound method here, because its reference cycle would keep old topologies in memory.
         self._add = Latest(partial(_add_members, Latest(_build_member_layout)))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
@@ -124,12 +124,11 @@ def find_port_group(network: Network, name: str) -> tuple[str, PortGroup | None]
 
 
 def choose_member_bridge(topology: Topology, network: str, host: str) -> str | None:
-    """Choose which of a host's bridges to use for the VMs in a libvirt network.
+    """Choose the bridge on a host to which the VMs of a libvirt network are attached.
 
-    Prefer a bridge that is already linked to a node of the network. Otherwise, use the host's first bridge in
-    the topology file.
+    Prefer a bridge that is already linked to a node in the network. Otherwise, use the host's first bridge.
 
-    If the topology declares no hosts, pass the constant HOME as `host`.
+    `host` is the placeholder HOME if the topology has no `hosts` section.
     """
     places = placement(topology)
     bridges = [
@@ -190,8 +189,8 @@ def _assign_numbers(
 ) -> dict[str, int]:
     """Assign a unique conntrack zone or meter ID to each interface.
 
-    An interface gets its preferred ID from `wanted` if that ID is unused. Otherwise, it gets the next unused
-    ID from `free`.
+    `wanted` maps each interface to its preferred ID. If that ID is taken, a replacement is chosen from the
+    candidates in `free`.
     """
     used, assigned = set(taken.values()), dict[str, int]()
     for end, number in wanted.items():
@@ -203,13 +202,13 @@ def _assign_numbers(
 
 
 class _MemberCollector:
-    """A collector that builds the nodes and links for NICs that join networks through libvirt."""
+    """Builds topology nodes and links for the NICs that are configured only in libvirt."""
 
     def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
         """Index the addresses and NICs that the topology file declares, to detect conflicts later.
 
-        `names` groups the NICs from libvirt by (network, VM name). If several VMs have the same name, the
-        name refers to the first VM.
+        `names` maps (network, VM name) to a list of NICs. If several VMs share a name, the first VM in the
+        list keeps the name.
         """
         self._holders = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
@@ -250,10 +249,10 @@ class _MemberCollector:
             self._addresses[interface.network, text.partition("/")[0]] = end
 
     def add(self, member: Member) -> None:
-        """Add a VM's NIC to the network that it requests, or record why the NIC is refused.
+        """Add a NIC from libvirt to the topology, or record why the NIC is rejected.
 
-        Skip the NIC if the topology file already declares it. Also skip the NIC if the topology no longer
-        offers the network to libvirt.
+        Do nothing if the topology file already declares the NIC, or if its network is no longer a libvirt
+        network.
         """
         network = self._declared.networks.get(member.network)
         if network is None or not network.libvirt:

@@ -1,7 +1,7 @@
 """Collect informational notes about declarations that have no effect, such as unused ACLs.
 
-Only the `validate` command and the corresponding API routes compute notes. Notes are never part of
-`Document.findings`, because callers treat each entry of that list as an error or a warning.
+Notes are computed only for `vswitchctl validate` and its API routes. Do not add notes to `Document.findings`,
+which must contain only errors and warnings.
 """
 
 from __future__ import annotations

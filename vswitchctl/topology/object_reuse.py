@@ -1,7 +1,7 @@
-"""Reuse the objects of the stored topology for the unchanged parts of a new topology.
+"""Make a new version of a topology share its unchanged objects with the previous version.
 
-The caches in `memo.py` compare the parts of a topology by identity. A freshly parsed topology shares no
-objects with the stored topology, so without this step even a small edit would miss every cache.
+The caches in `memo.py` compare their arguments with `is`. Parsing a file creates only new objects, so without
+sharing, even a small edit would invalidate every cache.
 """
 
 from __future__ import annotations
@@ -56,10 +56,10 @@ def _reuse_if_equal(new: Any, old: Any) -> Any:
 
 
 def is_equal_in_order(new: Any, old: Any) -> bool:
-    """Return whether two values from a topology are equal and have their keys in the same order.
+    """Return whether two values from a topology are equal, including the order of their keys.
 
-    Python ignores the order when it compares dictionaries. The order matters here, because the default route
-    of a namespace uses the first interface that has a gateway.
+    The order matters because, for example, a namespace takes its default route from the first interface that
+    has a gateway.
     """
     if new is old or new != old:
         return new is old

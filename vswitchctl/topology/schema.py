@@ -77,7 +77,8 @@ def _replace(properties: dict[str, Any], key: str, checked: dict[str, Any]) -> N
 def _require_valid_names(schema: Any) -> None:
     """Change the JSON Schema so that it rejects invalid names of nodes, networks and other objects.
 
-    pydantic generates `patternProperties`, which does not reject keys that fail to match the pattern.
+    pydantic generates the keyword `patternProperties`, which ignores invalid names. This function replaces it
+    with `propertyNames`.
     """
     for value in schema.values() if isinstance(schema, dict) else schema:
         if isinstance(value, dict | list):

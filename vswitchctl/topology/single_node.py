@@ -68,8 +68,7 @@ def build_node_change(topology: Topology, name: str, document: NodeDocument) -> 
             f"the link {' - '.join(unrelated_link.ends)} does not connect to node '{name}'",
             f"write the 'ends' of each link in the form ['{name}:INTERFACE', BRIDGE]",
         )
-    # VLAN interfaces and 'trunk: all' require additional interfaces and links.
-    # Put the node into a temporary Topology, which generates them automatically.
+    # Build a temporary Topology to generate the node's implicit VLAN interfaces and their links.
     switches = {end: topology.nodes[end] for link in links for end in link.ends if end in topology.nodes}
     expanded = Topology.model_validate(
         {
@@ -128,10 +127,10 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
     """Validate a part of a topology, and yield (error ID, error) for each error.
 
-    The caller compares the IDs before and after a change to find the new errors. The IDs contain link names
-    instead of list indexes, because a change can shift the indexes.
+    The IDs let the caller tell new errors from errors that existed before a change. An ID identifies a link
+    by name, because the link's list index can change.
     """
-    # Tell the validator which nodes are missing from `part`, so that it does not call them unknown.
+    # List the nodes that were left out of `part`, to suppress "unknown node" errors about them.
     left_out = frozenset(f"nodes/{node}" for node in whole.nodes if node not in part.nodes and node != name)
     for issue in issues(part, left_out):
         path = issue.path
@@ -144,10 +143,10 @@ def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[
 
 
 def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
-    """Return the location to show to the user for an error in a link.
+    """Return the key path at which to report an error in a link.
 
-    If the link belongs to the node `name`, the location is the node's interface. An index into `links` would
-    not help, because the user may have written only `bridge: NAME`.
+    For a link of the node `name`, return the path of the node's interface. The link itself may not appear in
+    the user's file, because `bridge: NAME` generates links.
     """
     for end in link.ends:
         node, interface = split_end(end)
@@ -185,8 +184,8 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
         for topology in (before, after)
         for _, key in _list_node_addresses(topology, [name] if name in topology.nodes else [], derived=True)
     }
-    # A generated MAC address can collide only with a declared MAC address that has the same prefix.
-    # Computing all generated MAC addresses is slow, so skip it unless the node uses their prefix.
+    # Computing the generated MAC addresses of all nodes is slow, so do it only if needed.
+    # A collision is possible only if the node's MAC address has the prefix of generated addresses.
     nodes = [topology.nodes.get(name) for topology in (before, after)]
     derived = any(
         (interface.mac or text).startswith(DERIVED)
@@ -207,9 +206,9 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:
-    """Return the nodes that refer to the node `name`, and the nodes that `name` refers to.
+    """Return the nodes that are related to the node `name` through an interface reference.
 
-    A node refers to another node if one of its settings names an interface of that node.
+    Two nodes are related if a setting of either node names an interface of the other node.
     """
     related: set[str] = set()
     for path, end in endpoint_references(topology):

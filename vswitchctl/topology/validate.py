@@ -237,13 +237,13 @@ def validate(
 
 
 class _CachingValidator:
-    """A validator that caches its last result.
+    """A topology validator that caches its last result.
 
-    The cache helps because `plan` validates a topology twice, and `apply` usually validates it again. If only
-    groups and ACLs have changed, only they are checked again.
+    The cache helps because the commands `plan` and `apply` validate the same topology several times. After an
+    edit of groups or ACLs, only those sections are checked again.
 
-    Values that were valid only in earlier releases cause a warning here. The separate function
-    `new_value_errors` prevents users from adding such values.
+    Values that older releases accepted but that are now invalid cause only a warning. The function
+    `new_value_errors` rejects them if they are newly added.
     """
 
     def __init__(self) -> None:
@@ -257,7 +257,7 @@ class _CachingValidator:
     ) -> tuple[Finding, ...]:
         """Return the errors and warnings of a topology.
 
-        The cache compares content, so a document that was parsed a second time is not checked again.
+        If the topology has the same content as in the previous call, the cached result is used.
         """
         layout, policy = (
             digest(half) for digest, half in zip(self._contents, self._halves(topology), strict=True)
@@ -274,8 +274,7 @@ class _CachingValidator:
             yield from issues(topology)
             return
         subject = Subject(complete)
-        # Groups and ACLs can change which IP addresses are assigned automatically.
-        # The cache key must therefore include the assigned addresses.
+        # Include auto-assigned IP addresses in the cache key, because ACLs and groups affect them.
         if complete is not topology:
             layout = _hash_content(self._halves.layout(complete))
         cached = self._cached_layout_issues
@@ -307,8 +306,7 @@ def validate_edit(
 ) -> tuple[Finding, ...]:
     """Validate an edited topology and return its errors, without warnings.
 
-    `known` is the valid version before the edit. If only ACLs and groups have changed, unrelated checks are
-    skipped.
+    `known` is the topology before the edit. If the edit affects only ACLs and groups, only those are checked.
     """
     if known is None or not shares_layout(topology, known):
         topology = with_standalone_nodes(topology, known)
@@ -333,9 +331,9 @@ def validate_edit(
 def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Return errors for newly added values that earlier releases accepted but that are now invalid.
+    """Apply the validation rules that are stricter than in earlier releases, and return the errors.
 
-    Values that are already in a stored version of the topology cause no error. This keeps existing topologies
+    Errors that a stored version of the topology already has are ignored. This keeps existing topologies
     usable after an upgrade.
     """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]

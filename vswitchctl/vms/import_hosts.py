@@ -64,8 +64,8 @@ class _PhysicalLan:
 class _SiteBuilder:
     """Merges the topologies that were imported from several hosts.
 
-    Networks that use the same VLAN on the same physical LAN become one network. `on_lan` maps (host, original
-    network name) to the name of the merged network.
+    Networks with the same VLAN tag on the same physical LAN become one network. `on_lan[host, old_name]` is
+    the name of the merged network.
     """
 
     plug: bool
@@ -114,10 +114,12 @@ class _SiteBuilder:
         return name
 
     def lan_nodes(self) -> dict[str, Any]:
-        """Return a topology node for each physical LAN that the import has found.
+        """Return a topology node for each imported physical LAN.
 
-        If `plug` is set, also link each host's bridge to its LANs. The LAN node names the interface that most
-        hosts use, such as 'eth1'. A host that uses another interface gets a separate uplink node.
+        A LAN node uses the most common interface name among its hosts, such as 'eth1'.
+
+        If `self.plug` is true, each host's bridge is also linked to its LANs. A host with a different
+        interface name then gets its own uplink node.
         """
         nodes: dict[str, Any] = {}
         for lan in self.lans:

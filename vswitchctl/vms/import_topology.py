@@ -21,7 +21,11 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.vms.import_lans import lan_node
 
 UNPLUGGED_NETWORK, BYPASS_NETWORK = "unplugged", "bypass"
-"""The names of the placeholder networks for unplugged NICs and for NICs that bypass the switch."""
+"""The names of two placeholder networks, for imported NICs that are not attached to a bridge.
+
+'unplugged' holds disconnected NICs. 'bypass' holds NICs without a TAP device, such as PCI passthrough
+devices.
+"""
 
 
 def discover(
@@ -139,7 +143,7 @@ class _Draft:
             extra_keys = {"bypass": True, "description": f"a NIC of type '{nic.type}' bypasses the switch"}
             return self._shared_network(BYPASS_NETWORK), "", extra_keys
         ovs_bridge, _, settings = self.ovs.foreign_ports.get(nic.device or "", "").partition(" ")
-        # Use the current bridge of the NIC's TAP device, or the domain XML if there is no TAP device.
+        # Find the bridge from the NIC's TAP device if it exists, and otherwise from the VM's XML.
         bridge = (
             self.netlink.taps[nic.device] if nic.device in self.netlink.taps else self._bridge_from_xml(nic)
         )

@@ -66,7 +66,7 @@ class VmService:
         return tuple(sorted((*views, *snapshot.undefined(states)), key=lambda view: (view.domain, view.uuid)))
 
     def networks(self) -> tuple[LibvirtNetworkView, ...]:
-        """Return all libvirt networks, followed by the host's remaining unmanaged Linux bridges."""
+        """Return all libvirt networks, and the Linux bridges that neither libvirt nor vswitchctl manages."""
         self.libvirt().refresh()
         return tuple(self._look().networks())
 
@@ -138,7 +138,7 @@ class VmService:
             vms = self._loop.preview.facts(ovs, netlink).vms
         own_devices = {name for name, owner in netlink.devices.items() if owner is not None}
         vm_findings = findings(intent, self._loop.host, vms, read_learned_macs(own_devices))
-        # Read the domains again, because libvirt sends no event for `virsh autostart`.
+        # Refresh the cached VMs, because libvirt sends no event when an autostart setting changes.
         self.libvirt().refresh(timeout=AUTOSTART_TIMEOUT)
         host, domains = self._loop.host, self.libvirt().read()
         unprotected = autostart_findings(intent, domains, missing_hooks())
@@ -288,7 +288,7 @@ class _VmSnapshot:
         return managed or foreign or self.netlink.taps.get(device, "")
 
     def networks(self) -> Iterator[LibvirtNetworkView]:
-        """Yield all libvirt networks, followed by the host's remaining unmanaged Linux bridges."""
+        """Yield all libvirt networks, and the Linux bridges that neither libvirt nor vswitchctl manages."""
         for network in self.domains.networks:
             yield self._network(network)
         libvirt_bridges = {network.bridge for network in self.domains.networks}

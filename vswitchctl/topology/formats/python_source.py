@@ -25,7 +25,7 @@ def run_file(path: FilePath) -> Document:
     The variable must hold a TopologyBuilder, a Topology or a networkx graph.
     """
     source = Source(Place(str(path)))
-    # Raise OSError early for an unreadable file, so that the error is not blamed on the user's program.
+    # Check that the file is readable, so that a read error is not reported as a Python error.
     path.open("rb").close()
     try:
         names = runpy.run_path(str(path))

@@ -52,8 +52,7 @@ def _decode_with_codec(raw: bytes, name: str, source: Source) -> str:
         )
         raise Unreadable
     if codec == "iso8859-1" and re.search(rb"[\x80-\x9f]", raw):
-        # Like web browsers, read an ISO-8859-1 file as Windows-1252 if it has bytes from 0x80 to 0x9f.
-        # In ISO-8859-1, the bytes from 0x80 to 0x9f would be control characters.
+        # Bytes 0x80 to 0x9f are unprintable in ISO-8859-1, so assume Windows-1252 as browsers do.
         codec = "cp1252"
     try:
         return raw.decode(codec)

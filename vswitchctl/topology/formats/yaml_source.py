@@ -141,10 +141,10 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        # Count the open anchors separately, because the set above would merge duplicate names.
+        # The number of YAML anchors that enclose the current value, including duplicate names.
         self.anchor_depth = 0
         self.count = 0
-        # Count the bytes of text inside YAML anchors, to limit how much text the aliases can repeat.
+        # Track the size of anchored text, so that YAML aliases cannot expand to a huge document.
         self.anchored_bytes = 0
         self.repeated_bytes = 0
         self.documents = 0
@@ -182,8 +182,8 @@ class _Composer:
     def _check_repeated_values(self, _: yaml.Event) -> None:
         """Reject the YAML document if its aliases expand to too many values.
 
-        A document can exceed both the alias limit and the overall size limit (MAX_NODES). This check runs
-        last, so that the user sees the size error in that case.
+        The check runs at the end of the document, so that the error about the total size (MAX_NODES) takes
+        precedence.
         """
         if self.first_excess is not None:
             message = (

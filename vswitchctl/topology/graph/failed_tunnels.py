@@ -1,7 +1,7 @@
-"""Adjust the graph of switches so that traffic avoids the tunnels that hosts report as failed.
+"""Adjust the graph of switches so that traffic avoids failed tunnels.
 
-Hosts that disagree about the working links could forward a broadcast in a loop. A host therefore avoids a
-failed tunnel only after the failure is recorded in the database that all hosts share.
+All hosts must agree on which tunnels have failed, or broadcasts could loop. The hosts therefore use only the
+failures that are recorded in their shared database.
 """
 
 from __future__ import annotations
@@ -20,19 +20,17 @@ For a tunnel, the pair names the two bridges. For an uplink, the pair names the 
 """
 
 NONE_FAILED: Final[FailedLinks] = frozenset()
-"""The empty set that means that no link has failed.
+"""An empty set of failed links.
 
-Use this constant instead of `frozenset()`. Each `frozenset()` call creates a new object, which would miss the
-caches that compare their arguments by identity.
+Use this constant instead of a new `frozenset()`. Some caches compare their arguments with `is`, so a new
+object would cause a cache miss.
 """
 
 FAILED_LINK_PENALTY = 1 << 24
-"""The extra cost of a failed link, which makes shortest paths avoid the link.
+"""The cost that is added to a failed link, so that shortest paths avoid the link.
 
-A working link costs at most 65535, so even a long detour is cheaper than a failed link.
-
-Failed links are not removed from the graph, because a link that seems to be down may still be starting up.
-Traffic therefore uses a failed link if there is no other path.
+The value is far above 65535, the maximum cost of a working link. A failed link remains available as a last
+resort, because it may only be slow to start.
 """
 
 MAX_RELAYS = 2
@@ -42,9 +40,9 @@ MAX_RELAYS = 2
 def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLinks) -> tuple[Trunk, ...]:
     """Return the links between switches, adjusted so that shortest paths avoid the failed links.
 
-    An overlay is a full mesh of tunnels between bridges. If the tunnel between bridges A and B fails, one of
-    the two is removed from the mesh. The removed bridge is linked to a few bridges that it can still reach,
-    and these bridges relay its traffic.
+    Bridges in an overlay normally reach each other through direct tunnels. If a tunnel fails, the bridge at
+    one end stops using the full mesh. It sends its traffic through a few reachable bridges instead, which act
+    as relays.
     """
     members: dict[str, dict[str, int]] = defaultdict(dict)
     links = list[Trunk]()
@@ -74,9 +72,9 @@ def _build_overlay_links(overlay: str, costs: dict[str, int], failed: FailedLink
 
 
 def _choose_members_to_remove(pairs: Collection[tuple[str, str]]) -> set[str]:
-    """Choose the bridges to remove from an overlay so that no failed tunnel remains in the overlay.
+    """Choose a small set of bridges that includes at least one end of every failed tunnel.
 
-    The bridge with the most failed tunnels is chosen first.
+    The bridges with the most failed tunnels are chosen first.
     """
     remaining, chosen = set(pairs), set[str]()
     while remaining:

@@ -1,11 +1,10 @@
-"""Compute the path MTU of each network. Tunnel headers can make it lower than the declared MTU.
+"""Compute the path MTU of each network, taking the overhead of tunnels into account.
 
-If a router spans several hosts, routed packets for any of its networks may cross a tunnel. The MTU of all
-these networks is therefore lowered to fit the tunnels. This avoids the need for ICMP "fragmentation needed"
-messages.
+If a router spans several hosts, any routed packet may cross a tunnel. All networks of that router are
+therefore limited to the tunnel MTU, so that no ICMP "fragmentation needed" messages are required.
 
-There is one exception. A network keeps its declared MTU if it exists on only one host and its MTU exceeds the
-underlay's MTU. Such a network is meant for local traffic.
+The exception is a network on a single host whose declared MTU exceeds the physical network's MTU. That
+network is assumed to carry local traffic, and keeps its MTU.
 """
 
 from __future__ import annotations
@@ -51,13 +50,11 @@ def network_mtus(topology: Topology) -> Mapping[str, int]:
 
 
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
-    """Return a function that gives the size limits for the packets that a host routes.
+    """Return a function that looks up which MTUs a host must enforce on routed packets.
 
-    A limit is needed if a router forwards packets into a network with a smaller MTU. For example, if host hv1
-    routes from network A (MTU 9000) to network B (MTU 1500), the function returns {'B': 1500} for 'hv1'. The
-    outside network of a NAT router can have a limit too.
-
-    The function also accepts the name of a remote switch.
+    The function accepts the name of a host or a remote switch. For example, suppose that host hv1 routes
+    between network A (MTU 9000) and network B (MTU 1500). Only packets to B can be too large, so the result
+    for 'hv1' is {'B': 1500}.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
@@ -105,9 +102,9 @@ def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, st
 
 
 def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
-    """Return the network with the largest MTU among the networks that share one NIC of a VM.
+    """Return the network with the largest MTU among the networks that one NIC of a VM carries.
 
-    A NIC can carry an untagged network and several VLANs. Only the largest MTU limits the NIC, because the VM
+    A trunk NIC carries several networks as VLANs. The NIC may use the largest of their MTUs, because the VM
     can set a smaller MTU on each VLAN interface.
     """
     nic = nic_of(interface)
@@ -175,7 +172,7 @@ def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[
         return declared
     routers, router_hosts = router_of(topology), defaultdict[str, set[str]](set)
     for name, router in routers.items():
-        # The network may be missing, because malformed networks are dropped during validation.
+        # Tolerate an unknown network, because this code also runs on invalid topologies.
         router_hosts[router].update(tunnels.hosts.get(name, ()))
     for name, nat_routers in group_routers_by_outside_network(topology).items():
         for router in nat_routers:

@@ -1,8 +1,7 @@
 """Find out which switches of each network can reach each other.
 
-A group of connected switches is called a partition. All networks share the Open vSwitch bridges and the
-tunnels, so their connections are computed only once. The Linux bridges and physical LANs are then added
-separately for each network.
+The connectivity of Open vSwitch bridges and tunnels is the same for all networks, so it is computed once.
+Linux bridges and physical LANs carry only some networks, so they are evaluated per network.
 """
 
 from __future__ import annotations
@@ -18,8 +17,8 @@ from vswitchctl.topology.graph.paths import LinkIndex
 class Partitions:
     """Groups the switches of each network into partitions (connected components).
 
-    `backbone` maps each Open vSwitch bridge and overlay to its partition number. `backbone` is the same for
-    all networks, because it leaves out Linux bridges and physical LANs.
+    The attribute `backbone` maps each Open vSwitch bridge and overlay to a partition number. It ignores
+    connections through Linux bridges and physical LANs, which differ from network to network.
     """
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
@@ -64,10 +63,10 @@ class Partitions:
         return part
 
     def _find_neighbors(self, linux: str) -> Iterator[str | int]:
-        """Yield the switches that are linked to a Linux bridge and can carry its network.
+        """Yield the neighbors of a Linux bridge that can carry the bridge's network.
 
-        A neighboring Linux bridge is yielded by name. A neighboring Open vSwitch bridge is yielded as the
-        number of its connected component.
+        For a Linux bridge, yield its name. For an Open vSwitch bridge, yield the ID of the connected
+        component that contains it.
         """
         for neighbor in self._neighbors.get(linux, ()):
             if neighbor in self.backbone:
@@ -76,10 +75,10 @@ class Partitions:
                 yield neighbor
 
     def __call__(self, network: str) -> tuple[frozenset[str], ...]:
-        """Return the connected components of a network, each as a set of endpoint and switch names.
+        """Return the groups of endpoints and switches that can reach each other in a network.
 
-        More than one component means that the network is split. An Open vSwitch bridge is listed only if it
-        has an endpoint or an uplink in the network.
+        A fully connected network has one group. Open vSwitch bridges that only carry transit traffic are not
+        listed.
         """
         part, partitions = self.part_of(network), defaultdict[int, set[str]](set)
         for end, switch in self._links.attached.get(network, {}).items():

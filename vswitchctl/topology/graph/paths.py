@@ -56,11 +56,10 @@ Hop = tuple[str, str]
 def _graph_type() -> type[nx.Graph]:
     """Return a networkx graph class without reference cycles, to prevent a memory leak.
 
-    A normal networkx graph has reference cycles, so only the garbage collector can free it. However, the
-    daemon excludes the objects that it creates while compiling a topology from garbage collection. Normal
-    graphs would therefore never be freed.
+    The daemon exempts objects from garbage collection if they were created during compilation. A normal
+    networkx graph contains reference cycles, so it would never be freed.
 
-    The class is created on first use, so that importing this module does not import networkx.
+    The class is defined inside this function to delay the import of networkx.
     """
     import networkx as nx
 
@@ -154,7 +153,7 @@ class LinkIndex:
     )
 
     def entry_bridges(self, networks: Iterable[str]) -> frozenset[str]:
-        """Return the Open vSwitch bridges at which frames of the given networks enter the topology."""
+        """Return the Open vSwitch bridges that are ingress points for traffic of the given networks."""
         return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
     def members(self, network: str) -> Mapping[Hop, str]:
@@ -266,10 +265,10 @@ def build_network_graph(topology: Topology, network: str, links: LinkIndex | Non
 def forwarding(
     topology: Topology, network: str, links: LinkIndex | None = None, further: Collection[str] = ()
 ) -> Forwarding:
-    """Compute the unicast paths and the broadcast tree of one network.
+    """Compute the unicast paths and the broadcast tree of one network. The result is deterministic.
 
-    The result is deterministic. To save time, build the index `links` once and pass it to every call.
-    `further` lists extra switches that must receive the network's traffic even without a local endpoint.
+    `links` is an optional precomputed index, which speeds up repeated calls. The switches in `further`
+    receive the network's traffic even if they have no endpoint in the network.
     """
     links = links or wires(topology)
     attached = links.attached.get(network, {})
@@ -314,8 +313,8 @@ def forwarding(
 def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
     """Return whether the topology's only switch is a single Open vSwitch bridge.
 
-    With one bridge, there are no paths to compute, and the daemon can start without loading networkx. To keep
-    this benefit, do not import networkx at the top of this module.
+    A single bridge needs no path computation, so the daemon can skip importing networkx. For this reason,
+    this module must import networkx only inside functions.
     """
     return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
 
@@ -331,7 +330,7 @@ def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, 
 
 
 def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
-    """Map each overlay (a mesh of tunnels) to the bridges that the given links connect to it."""
+    """Map each overlay (a mesh of tunnels) to its bridges, using only the links in `carried`."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
         for name, member in ((a, b), (b, a)):
@@ -345,8 +344,8 @@ def _resolve_next_hops(
 ) -> dict[Hop, str]:
     """Rewrite a next-hop table so that every next hop is a bridge or an uplink.
 
-    The graph also has vertices for overlays and LANs, but a switch has no port for these vertices. An overlay
-    is therefore replaced with the next bridge on the path. A LAN is replaced with the uplink to that LAN.
+    If a next hop is an overlay, use the bridge at the far end of the tunnel. If a next hop is a physical LAN,
+    use the uplink to that LAN. This is necessary because a switch has no port for a whole overlay or LAN.
     """
     return {
         (switch, destination): hops[hop, destination] if hop in meshes else uplinks.get((switch, hop), hop)
@@ -360,15 +359,18 @@ def _find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
 
 
 def _find_linux_bridge_neighbors(forest: nx.Graph) -> set[str]:
-    """Return the switches that are directly linked to a Linux bridge in the spanning forest.
+    """Return the switches that are adjacent to a Linux bridge in the spanning forest.
 
-    Devices on a Linux bridge use a neighboring Open vSwitch bridge as their gateway.
+    These switches act as gateways for the endpoints on the Linux bridges.
     """
     return {neighbor for name in _find_linux_bridges(forest, forest) for neighbor in forest.neighbors(name)}
 
 
 def _spanning_forest(graph: nx.Graph) -> nx.Graph:
-    """Return a minimum spanning forest that prefers physical LANs and avoids links to Linux bridges."""
+    """Return a minimum spanning forest of the graph.
+
+    Links to physical LANs are slightly preferred. Links to Linux bridges are used only as a last resort.
+    """
     penalty = 1 + sum(cost for _, _, cost in graph.edges(data="cost"))
     weighted = _graph_type()()
     weighted.add_nodes_from(graph.nodes(data=True))
@@ -415,9 +417,8 @@ def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
 def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:
     """Return the graph of the links that unicast frames may use.
 
-    Unicast frames may use every link of the broadcast tree. They may also take a shortcut over any other link
-    between two Open vSwitch bridges. However, a shortcut must not bypass a physical LAN that lies on the
-    spanning tree's path.
+    The graph contains the broadcast tree, plus the direct links between Open vSwitch bridges. A direct link
+    is omitted if the spanning tree connects its two bridges through a physical LAN.
     """
     linux, part = _find_linux_bridges(graph, graph), split_forest_at_lans(forest)
     paths = _graph_type()()

@@ -1,11 +1,10 @@
-"""Represent the physical LANs behind uplinks as vertices in each network's graph.
+"""Represent physical LANs as vertices in each network's graph.
 
-Several virtual switches can have uplinks to the same LAN. All frames from one MAC address must enter the LAN
-through the same uplink. Otherwise, the physical switches would see the address flap between ports.
+Several virtual switches can have uplinks to the same LAN. If a VM's frames entered the LAN through different
+uplinks, its MAC address would flap between the ports of the physical switches.
 
-Unicast frames must therefore follow the spanning tree whenever they enter a LAN. To ensure this, the tree is
-cut into subtrees at the LANs. Within a subtree, unicast frames may use any link. To leave the subtree, they
-must use an uplink that is part of the spanning tree.
+To prevent this, unicast frames enter a LAN through the same uplink as broadcasts, which follow the spanning
+tree. Unicast frames may take shortcuts only between switches on the same side of the LAN.
 """
 
 from __future__ import annotations
@@ -33,10 +32,10 @@ def is_lan(vertex: str) -> bool:
 def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> Lans:
     """Determine which uplinks lead to the same physical LAN, for each network.
 
-    An uplink can name its LAN with the key `lan`. Uplinks without that key are assumed to share a LAN if they
-    are on several hosts and use the same VLAN tag for a network.
+    Uplinks share a LAN if their `lan` keys are equal. Without that key, uplinks on different hosts are
+    assumed to share a LAN if they use the same VLAN tag for the network.
 
-    `attached[network][uplink]` is the uplink's switch. Uplinks without a switch are ignored.
+    `attached[network]` maps each uplink to its switch.
     """
     lans = defaultdict[str, dict[str, str]](dict)
     tagged = defaultdict[tuple[str, int], list[str]](list)
@@ -64,7 +63,10 @@ def networks_of(uplink: Uplink) -> Collection[str]:
 
 
 def split_forest_at_lans(forest: nx.Graph) -> Mapping[str, int]:
-    """Cut the spanning forest at the physical LANs, and map each switch to the ID of its subtree."""
+    """Group the switches that the spanning forest connects without crossing a physical LAN.
+
+    Return a mapping from each switch to the number of its group.
+    """
     without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx
 

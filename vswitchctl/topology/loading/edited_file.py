@@ -57,10 +57,9 @@ class _Span(NamedTuple):
 
 
 class _Entries(NamedTuple):
-    """ACLs or groups that were parsed separately from the rest of the file.
+    """The ACLs or groups that were parsed from one fragment of a topology file.
 
-    `places` holds their line numbers within the parsed fragment. Line 1 of the fragment is the header 'acls:'
-    or 'groups:'.
+    The line numbers in `places` are relative to the fragment, whose first line is 'acls:' or 'groups:'.
     """
 
     values: Mapping[str, Any]
@@ -169,9 +168,10 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 def _replace_entries(
     known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return a copy of `known` with the entries in `before` replaced by the entries in `now`.
+    """Apply an edit to a mapping of ACLs or groups, and return the new mapping.
 
-    The entries are ACLs or groups. If an entry has not changed, the existing object is reused.
+    `known` is the whole mapping. `before` and `now` hold the old and the new entries of the edited part.
+    Unchanged entries keep their object identity.
     """
     entries: dict[str, Any] = {}
     first = next(iter(before), None)

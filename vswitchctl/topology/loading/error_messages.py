@@ -15,9 +15,10 @@ from vswitchctl.topology.loading.unknown_keys import unknown_key_remedy
 from vswitchctl.topology.similar_names import nearest, suggest_name
 
 ErrorExplanation = tuple[str, str, Path]
-"""A readable validation error, as (message, suggested fix, path suffix).
+"""A readable validation error, as (message, suggested fix, extra path).
 
-The suffix, such as ('kind',), is appended to pydantic's error location to point to the exact key.
+The extra path makes pydantic's error location more precise. For example, ('kind',) points to a node's `kind`
+key instead of the whole node.
 """
 
 KINDS: Final[tuple[tuple[type, str], ...]] = (
@@ -227,10 +228,10 @@ def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
 
 
 _INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""The example address in the error message for an invalid address range.
+"""The private IP address that the error message for an invalid address range shows as an example.
 
-This address is private, so it would be a misleading example for the outside address of NAT. Errors in a
-router's `nat` key show NAT_REMEDY instead.
+A private address is a misleading example for a router's `nat` key. For that key, a hint that contains this
+address is replaced with NAT_REMEDY.
 """
 
 NAT_REMEDY: Final = (

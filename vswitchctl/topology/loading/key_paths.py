@@ -13,24 +13,22 @@ from vswitchctl.topology.loading.marked_data import Path
 class Declarations(NamedTuple):
     """The pydantic fields and classes that define one key of a topology file.
 
-    Each kind of node has its own class. If a node's `kind` is unknown, a key can therefore have several
-    definitions.
+    A key can have several definitions, because each kind of node has its own class.
     """
 
     keys: tuple[DeclaredKey, ...] = ()
     """The pydantic fields that define the key, such as the field `mtu` for `networks.web.mtu`."""
     models: tuple[Model, ...] = ()
-    """The pydantic models that can describe the value of this key."""
+    """The pydantic classes that the key's value can be an instance of."""
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
     """Return the pydantic fields and classes for a key path such as ('networks', 'web', 'mtu').
 
-    The result is empty if the path contains an unknown key. List indexes are optional, because a file may
-    contain a single item instead of a list.
+    List indexes may be omitted from the path. An unknown key gives an empty result.
 
-    `has_kind` is true if the path includes the node's kind, as pydantic's error locations do: ('nodes',
-    'web1', 'vm', 'host').
+    pydantic's error paths include the kind of a node, such as 'vm' in ('nodes', 'web1', 'vm', 'host'). Pass
+    `has_kind=False` for a path without the kind.
     """
     steps = list(path)
     keys: tuple[DeclaredKey, ...] = ()

@@ -120,9 +120,9 @@ class Unreadable(Exception):
 
 
 def mark(value: Any, place: Place, depth: int = 0) -> Any:
-    """Copy nested data into dicts and lists that record a source line for each value.
+    """Copy nested dicts and lists, and label every value with the given file and line.
 
-    Every value gets the file and line in `place`. Raise ValueError if the data is nested too deeply.
+    Raise ValueError if the data is nested too deeply.
     """
     if depth > MAX_DEPTH:
         raise ValueError(f"the data is nested more than {MAX_DEPTH} levels deep")

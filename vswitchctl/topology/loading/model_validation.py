@@ -104,10 +104,9 @@ def _length(value: Any) -> int:
 
 
 def _without_nulls(data: MarkedDict) -> MarkedDict:
-    """Return the data without its empty sections, such as 'tenants:' with nothing after the colon.
+    """Return a copy of the document with its top-level sections normalized for validation.
 
-    If `links` contains a single link instead of a list, the function wraps the link in a list. Sections whose
-    names begin with 'x-' are left out.
+    Empty sections and custom 'x-' sections are removed. A single link under `links` is wrapped in a list.
     """
     clean = MarkedDict(data.place)
     for key, value in data.items():
@@ -151,8 +150,8 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
 def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
     """Suggest a fix for each key that is set to true or false but expects another type.
 
-    To learn what each key expects, validate the data again with the booleans replaced by strings. A key that
-    accepts the string gets no suggestion, because its value only needs quotes.
+    The function replaces the booleans with strings and validates the data again. The resulting errors reveal
+    the expected types. Keys that expect a string are omitted, because the user only has to add quotes.
     """
     containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
@@ -177,8 +176,8 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
 def _hint_without_boolean(message: str, remedy: str) -> str:
     """Return a hint for a key that is wrongly set to true or false.
 
-    Use the suggested fix `remedy` if possible. If `remedy` is empty or would suggest a boolean again, as in
-    'write [true]', use the error message instead.
+    The hint is normally `remedy`. If `remedy` is empty or contains the word 'true' or 'false', the hint is
+    taken from `message` instead.
     """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
         return remedy
@@ -264,7 +263,7 @@ def _tenant_remedy(tenants: Any) -> str:
 def _validate_rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
-    """Return the other errors of a node in which the key 'kind' is misspelled."""
+    """Validate a node as if its misspelled key 'kind' were correct, and return the remaining errors."""
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []
@@ -284,11 +283,10 @@ def _validate_rest_of_node(
 def _remove_malformed_parts(
     data: MarkedDict, details: list[ErrorDetails], broken: set[str], links: list[int]
 ) -> tuple[MarkedDict, list[int]]:
-    """Drop the malformed entries of a parsed file, so that the rest can be validated.
+    """Remove malformed entries and unknown keys from a parsed file, so that validation can continue.
 
-    Return the remaining data and the original indexes of the remaining links. The names of the dropped
-    entries, such as 'nodes/web1', are added to `broken`. If the error is an unknown key, only that key is
-    dropped.
+    The name of each removed entry, such as 'nodes/web1', is added to the set `broken`. Return the remaining
+    data, and the original list index of each remaining link.
     """
     removed_paths: set[Path] = set()
     for error in details:
@@ -317,9 +315,9 @@ def _remove_malformed_parts(
 
 
 def _remove_paths(data: Any, gone: set[Path]) -> Any:
-    """Return a copy of nested data without the values at the key paths in `gone`.
+    """Return a copy of nested dicts and lists with the given key paths removed.
 
-    Unaffected values are shared with the original.
+    Only the containers that change are copied.
     """
     subpaths: dict[str | int, set[Path]] = {}
     for path in gone:

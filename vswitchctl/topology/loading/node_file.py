@@ -28,9 +28,11 @@ def load_node(
     The file may contain a whole topology or a single node. A single node is written at the top level or under
     the key `node`. Links are always under the top-level key `links`.
 
-    If the file does not determine the node's tenant, call `stored_tenants` to get the existing tenants.
+    `stored_tenants` is a function that returns the tenants in the database. It is used if the file defines no
+    tenant.
 
-    Raise InvalidTopology if the node is malformed. The daemon runs the semantic checks later.
+    Raise InvalidTopology if the node is malformed. The daemon checks later whether the node fits the rest of
+    the topology.
     """
     source = read_source(path)
     data, links = _extract_node_and_links(source.data, name)
@@ -68,11 +70,7 @@ def load_node(
 
 
 def _tenants(file: MarkedDict, stored_tenants: Callable[[], Collection[str]]) -> Any:
-    """Return the possible tenants for a node that is being loaded from a file.
-
-    If the file is a complete topology, use its tenants. Otherwise, use the tenants of the topology in the
-    database.
-    """
+    """Return the tenants that the file defines, or else the tenants that are stored in the database."""
     is_topology = "nodes" in file and ("name" in file or "tenants" in file)
     tenants = expand(file).data.get("tenants") if is_topology else None
     return tenants or mark({tenant: {} for tenant in stored_tenants()}, file.place)

@@ -38,7 +38,7 @@ def load_data(data: Mapping[str, Any], sources: Mapping[str, str]) -> Document:
 
 
 def _attach_places(data: MarkedDict, sources: Mapping[str, str]) -> MarkedDict:
-    """Record the source file and line of each node, link and other entry in `data`, and return it."""
+    """Label each node, link and other entry with its source file and line. Return the modified data."""
     for section in NAMED_SECTIONS:
         entries = data.get(section)
         if isinstance(entries, MarkedDict):

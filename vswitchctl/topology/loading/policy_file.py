@@ -60,7 +60,10 @@ def read_source(path: FilePath) -> Source:
 
 
 def _extract_entry(data: Any, section: str, name: str) -> Any:
-    """Return the ACL or group `name` if `data` is a whole topology. Otherwise return `data` unchanged."""
+    """Extract the ACL or group `name` from a parsed file.
+
+    The file may contain a whole topology, or only that ACL or group.
+    """
     if isinstance(data, MarkedDict) and section in data:
         entries = data[section]
         return entries.get(name) if isinstance(entries, MarkedDict) else None

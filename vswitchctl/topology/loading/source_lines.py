@@ -36,8 +36,8 @@ class SourceLocator:
     def findings(self, issues: Iterable[Issue]) -> Iterator[Finding]:
         """Yield each validation issue with its line and key path in the user's file.
 
-        A mistake in a node with a `hosts` key causes the same issue on every host. Such an issue is reported
-        only once.
+        A node with a `hosts` list is expanded once per host, so one mistake can cause many identical issues.
+        The duplicates are dropped.
         """
         reported: set[tuple[Path, str, str]] = set()
         for issue in issues:
@@ -46,7 +46,7 @@ class SourceLocator:
             position = place_of(self._expansion.data, long_form, self._file)
             if path != long_form and path[2:3] == ("hosts",):
                 if issue.path[0] == "nodes" and issue.path[1] in self._uplinks:
-                    # This uplink was generated from a LAN node, so report the issue at that node.
+                    # Point to the LAN node, because its generated uplink is not in the user's file.
                     path = (*path[:2], *issue.path[2:])
                     position = place_of(self._expansion.data, path, self._file)
                 if (path, issue.severity, issue.remedy) in reported:
@@ -62,10 +62,10 @@ class SourceLocator:
             )
 
     def _remedy(self, issue: Issue) -> str:
-        """Return the suggested fix for a validation issue.
+        """Return the suggested fix for a validation issue, adapted to the syntax of the user's file.
 
-        One fix needs adjusting. If the hosts are written as a list ('hosts: [hv1, hv2]'), the user cannot add
-        an `address` to a host. In that case, suggest rewriting the list as a mapping.
+        The advice to add an `address` to a host does not work for the list syntax 'hosts: [hv1, hv2]'. In
+        that case, advise the user to write the hosts as a mapping.
         """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
         if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:
@@ -96,6 +96,6 @@ def _find_generated_uplinks(topology: Topology, written: Container[str]) -> Mapp
 
 
 def _vlan_interface(link: Link) -> Path:
-    """Given the generated link of a VLAN interface, return the interface's key path in the file."""
+    """Return the key path of the VLAN interface for which the link was generated."""
     node, interface = split_end(link.ends[0])
     return ("nodes", node, "interfaces", interface)

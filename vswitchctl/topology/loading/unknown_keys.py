@@ -88,7 +88,7 @@ def short_keys(model: type[BaseModel]) -> tuple[str, ...]:
 
 
 def unknown_key_remedy(loc: Path, key: str) -> str:
-    """Suggest a fix for an unknown key. `loc` is pydantic's location of the mapping that has the key."""
+    """Suggest a fix for an unknown key. `loc` is the path of the mapping that contains the key."""
     hint = _HINTS.get((_model_at(loc), key))
     if hint is not None:
         return hint

@@ -38,10 +38,10 @@ Acls = tuple[str, ...]
 
 
 class Ruling(NamedTuple):
-    """The verdict of an interface's ACLs on one packet.
+    """The result of checking one packet against an interface's ACLs.
 
-    `acl` and `rule` identify the rule that decided, and are '' and 0 if no rule decided. `tracked` is true if
-    conntrack has an entry for the connection after this packet.
+    `acl` and `rule` identify the deciding rule, if any. `tracked` is true if conntrack tracks the packet's
+    connection afterwards.
     """
 
     passes: bool
@@ -85,8 +85,8 @@ def parse_ip_address(address: str) -> tuple[int, int]:
 class _Rule(NamedTuple):
     """An ACL rule, preprocessed for fast matching.
 
-    Each subnet or group that the rules refer to is assigned one bit. `peer` is the bit for this rule's remote
-    addresses, or 0 if the rule matches any address. `versions` lists the IP versions that the rule can match.
+    `peer` is a bit flag that stands for the rule's remote subnet or address group, or 0 for any address.
+    `versions` lists the IP versions that the rule can match.
     """
 
     acl: str
@@ -119,7 +119,7 @@ class Rulings:
             self._masks[acls] = sum({rule.peer for rule in rules})
 
     def bits(self, version: int, address: int) -> int:
-        """Return a bit mask of the ACL address sets, such as groups or subnets, that contain an address."""
+        """Return a bit mask that shows which subnets and groups in the ACL rules contain an IP address."""
         return sum(
             bit
             for bit, prefixes in self._peers.values()
@@ -129,7 +129,7 @@ class Rulings:
     def opens(self, acls: Acls, traffic: Traffic, *, inward: bool, peer: int) -> Ruling:
         """Return whether the ACLs allow the first packet of a connection, and which rule decides.
 
-        `peer` describes the remote IP address, as a bit mask from the method `bits`.
+        Pass the result of `self.bits(version, remote_address)` as `peer`.
         """
         return self._cached(acls, traffic, inward, False, peer, False)
 
@@ -182,8 +182,8 @@ class Rulings:
     def _subnets(self, peer: Peer) -> Iterator[str]:
         """Yield the remote subnets and IP addresses that an ACL rule matches.
 
-        A rule can also name an interface that has no IP address, and then matches its MAC address. Such
-        interfaces are skipped, because this module evaluates no IP traffic for them.
+        Interfaces without an IP address yield nothing. The rule matches them by MAC address, but this module
+        does not simulate their IP traffic.
         """
         topology = self._topology
         if peer.cidr is not None:
@@ -206,8 +206,8 @@ def _evaluate_rules(
 ) -> Ruling:
     """Return whether the ACL rules allow one packet. `back` is true if the packet is a reply.
 
-    Replies on a tracked connection are normally allowed. However, if the first matching rule is stateless,
-    that rule decides even for a reply.
+    If the first matching rule is stateless, that rule always decides. Otherwise, replies on a tracked
+    connection are allowed.
     """
     if not traffic.version:
         return Ruling(not rules)

@@ -1,7 +1,7 @@
 """Find the current hosts of the VMs and namespaces that have migrated.
 
-Only the source host can record a migration, so a host cannot claim a VM for itself. An attacker with one
-host's certificate therefore cannot redirect the traffic of VMs on other hosts.
+A migration counts only if its source host has recorded it. This prevents a compromised host from redirecting
+the traffic of other hosts' VMs to itself.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ class _MigratedLayout(NamedTuple):
 class Relocation:
     """Updates a topology so that each migrated VM or namespace appears on its current host.
 
-    The result is cached. If only ACLs and groups have changed, the previous node and link objects are reused
-    and need not be compiled again.
+    The updated nodes and links are cached, so that editing an ACL or a group does not cause them to be
+    recompiled.
     """
 
     def __init__(self) -> None:
@@ -65,15 +65,15 @@ class Relocation:
             return stored
         changed = stored.topology.model_copy(update={"links": moved.links, "nodes": moved.nodes})
         lines = {entity: stored.source(declared) or "" for entity, declared in moved.declared.items()}
-        # The cast to dict is safe, because a ChainMap writes only to its first mapping.
+        # ChainMap never modifies its second mapping, so casting that mapping to dict is safe.
         sources = ChainMap(lines, cast(dict[str, str], stored.sources))
         return replace(stored, topology=changed, sources=sources, moves=moved.moves)
 
 
 def apply_migrations(stored: Stored, moves: Iterable[Move]) -> Stored:
-    """Return the stored topology with each migrated node linked to a bridge of its current host.
+    """Return the topology with each migrated VM or namespace moved to a bridge on its current host.
 
-    The field `former` of the result lists the bridges that the nodes have left.
+    The previous bridges are listed in the result's field `former`.
     """
     return Relocation()(stored, tuple(moves))
 
@@ -111,8 +111,8 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
     """Return the host on which a VM or namespace runs now, based on the recorded migrations.
 
-    `home` and `base` are the host and the bridge that the topology file declares. Records from a host that
-    never ran the VM or namespace are ignored.
+    `home` is the host in the topology file, and `base` is the bridge in that file. A migration is ignored if
+    the VM or namespace never ran on its source host.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
@@ -141,7 +141,7 @@ class ReplacementBridges:
         self._meshes = defaultdict[str, set[str]](set)
         places, meshes = placement(topology), dict[str, str]()
         for name, node in topology.nodes.items():
-            # Comparing the type is faster than `isinstance` for nodes that are not bridges.
+            # Use `type(node) is`, because `isinstance` is slow when the type does not match.
             if type(node) is Bridge:
                 self._bridges[places.get(name)].append(name)
             elif type(node) is Overlay:
@@ -177,10 +177,10 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
-    """Add all VMs that could migrate to this host to the host's local topology, `here`.
+    """Extend this host's part of a topology with all VMs that could migrate to this host.
 
-    This lets the daemon create the port of an incoming VM early, as soon as its TAP device appears. The port
-    carries no traffic until the VM runs on this host.
+    The daemon can then prepare a switch port as soon as an incoming VM's TAP device appears. The port carries
+    no traffic until the VM runs on this host.
 
     Return the extended topology and the names of the added interfaces.
     """

@@ -53,8 +53,7 @@ class Reservation(NamedTuple):
 class ServiceAddress(NamedTuple):
     """The address of the DHCP and DNS service in one subnet.
 
-    `routed` is true if the address is also the subnet's gateway. In that case, the switch itself replies on
-    behalf of the gateway.
+    `routed` is true if the service shares its address with the virtual router, which the switch implements.
     """
 
     address: AnyAddress
@@ -127,8 +126,8 @@ def domain_of(name: str, network: Network) -> str:
 def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ...]:
     """Return the address of a network's DHCP and DNS service in each subnet.
 
-    If a router of the topology is the subnet's gateway, the service shares the gateway's address and needs no
-    additional address. The result is empty for a network without `dhcp`.
+    In a subnet with a virtual router, the service uses the router's address. The result is empty if DHCP is
+    disabled.
     """
     network = topology.networks[name]
     if network.dhcp is None:
@@ -140,9 +139,8 @@ def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ..
 def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress | None]:
     """Return the default gateway that DHCP announces in each IPv4 subnet of a network.
 
-    If vswitchctl routes the subnet, the gateway is the virtual router. Otherwise, the gateway is the setting
-    `dhcp.gateway`, or None. A NAT router is never announced in its outside network, because it serves only
-    its inside networks.
+    The gateway is the subnet's virtual router if there is one, and otherwise the setting `dhcp.gateway` or
+    None. A NAT router acts as a gateway only for its inside networks.
     """
     options = topology.networks[name].dhcp or Dhcp()
     external_gateways = [ip_address(options.gateway)] if options.gateway else []

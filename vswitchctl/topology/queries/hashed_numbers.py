@@ -26,10 +26,7 @@ class HashedNumberAllocator:
         self._used: set[int] = {0}
 
     def take(self, numbers: frozenset[int] | None) -> bool:
-        """Reserve the given IDs so that they are not allocated again, and return True on success.
-
-        Nothing is reserved if `numbers` is None or contains an ID that is already in use.
-        """
+        """Reserve the given IDs if all of them are free. Return whether they were reserved."""
         if numbers is None or not self._used.isdisjoint(numbers):
             return False
         self._used |= numbers

@@ -1,8 +1,8 @@
-"""Query the NAT declarations of a topology: outside networks, outside addresses and their targets.
+"""Query the NAT settings of a topology, such as external addresses and their internal targets.
 
-An outside (or outer) network is a network that a router names under the key `outside`. Several routers can
-share an outside network, even if their tenants use the same inside subnets. The destination address of an
-inbound packet then selects the router.
+A NAT router names its external network with the key `outside`. The code calls this the outside or outer
+network. Several routers can share that network, even if their internal subnets overlap. An inbound packet
+goes to the router that owns its destination address.
 """
 
 from __future__ import annotations
@@ -58,7 +58,10 @@ def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
 
 
 def outer_addresses(topology: Topology, network: str) -> tuple[tuple[int, int], ...]:
-    """Return (IP version, address) for each NAT address in an outside network, except the gateway."""
+    """Return the addresses that NAT routers use in an external network, as (IP version, address).
+
+    The network's gateway address is omitted.
+    """
     gateways = {int(IPv4Address(text)) for text in topology.networks[network].gateway if ":" not in text}
     nat_addresses = {
         address
@@ -144,9 +147,9 @@ def find_floating_ips_without_forwards(topology: Topology, router: Router) -> di
 
 
 def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
-    """Return whether the router uses a VM or namespace in its outside network as a next hop.
+    """Return whether a NAT router has an external next hop that is a VM or a namespace.
 
-    A firewall VM is a typical example. NAT is then performed on the bridge of that VM.
+    For example, the next hop may be a firewall VM. In that case, the VM's bridge performs the NAT.
     """
     next_hops = {route.via for route in router.routes}
     return any(
@@ -157,10 +160,10 @@ def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
 
 
 def split_port(topology: Topology, text: str) -> tuple[str, int]:
-    """Split a NAT target such as 'web1:eth0:80' into ('web1:eth0', 80).
+    """Split a NAT target such as 'web1:eth0:80' into ('web1:eth0', 80). A missing port gives 0.
 
-    The port is 0 if the text has no port. The name of an existing interface is never split, because it may be
-    a MAC address whose last byte looks like a port.
+    If the whole text names an interface, it is not split. For example, 'web1:52:54:00:00:00:80' can name a
+    NIC by its MAC address.
     """
     if reference := split_reference_port(text):
         return reference

@@ -1,10 +1,9 @@
-"""List the MAC addresses that the switch itself uses in a network, and that no endpoint may have.
+"""List the reserved MAC addresses of a network, which no endpoint may use.
 
-Each reserved address has its own OpenFlow flows. An endpoint with a reserved address would cause duplicate
-flows, or would receive packets for the gateway, the DHCP service or a next hop.
+These addresses belong to gateways, the DHCP service and next hops. An endpoint with a reserved address would
+receive their packets, or would cause conflicting OpenFlow flows.
 
-The list is used to check both topology files and the NICs that are configured in libvirt. If you add a kind
-of MAC address to `model/document/derived_macs.py`, add it here as well.
+If you add a kind of MAC address to `model/document/derived_macs.py`, add it here as well.
 """
 
 from __future__ import annotations

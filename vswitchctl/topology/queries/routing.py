@@ -47,22 +47,22 @@ def _router_names(routers: Mapping[str, Router]) -> Mapping[str, str]:
 
 
 _cached_router_names = Latest(_router_names)
-"""A cached function that maps networks to routers. The cache avoids repeating the work for every node."""
+"""Caches the mapping from networks to routers, which would otherwise be rebuilt for every node."""
 
 
 def outer_router(network: str) -> str:
-    """Return a name for the internal router that is generated for the outside network of NAT.
+    """Return the name of the implicit router that handles the external network of NAT routers.
 
-    The name contains a space, so it cannot collide with the name of a router in the topology file.
+    The name contains a space, so it cannot collide with a router name in the topology file.
     """
     return f"outside {network}"
 
 
 def all_routers(topology: Topology) -> dict[str, Router]:
-    """Return the routers of the topology file, plus one pseudo-router for each NAT outside network.
+    """Return the declared routers, plus one implicit router for each external NAT network.
 
-    The pseudo-router exists because several NAT routers can share an outside network. The destination address
-    of an inbound packet determines which NAT router receives the packet.
+    Several NAT routers can share an external network. The implicit router passes each inbound packet to the
+    NAT router that owns the destination address.
     """
     outside = dict.fromkeys(router.outside for router in topology.routers.values() if router.outside)
     outer = {
@@ -76,7 +76,7 @@ def all_routers(topology: Topology) -> dict[str, Router]:
 def routers_of(topology: Topology) -> dict[str, str]:
     """Map each routed network to the name of its router.
 
-    A NAT outside network is mapped to a pseudo-router with the name 'outside NETWORK'.
+    The external network of a NAT router gets an implicit router named 'outside NETWORK'.
     """
     return {network: name for name, router in all_routers(topology).items() for network in router.networks}
 
@@ -205,10 +205,10 @@ def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str,
 
 
 def find_off_prefix_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str]]:
-    """Yield (interface, gateway) for each gateway that lies outside the interface's own prefixes.
+    """Yield (interface, gateway) for each gateway to which the namespace has no connected route.
 
-    For example, a namespace with only the address 10.0.0.5/32 has no connected route to its gateway 10.0.0.1.
-    The same applies to /128 addresses in IPv6.
+    This happens with /32 and /128 addresses. For example, the gateway 10.0.0.1 is outside the prefix of the
+    address 10.0.0.5/32.
     """
     for name, interface in node.interfaces.items():
         network = topology.networks.get(interface.network)

@@ -1,12 +1,10 @@
 """Reduce a topology to the networks, nodes, ACLs and other objects that belong to one tenant.
 
-Open vSwitch bridges, uplinks and the links between them carry the traffic of all tenants, so they belong to
-no tenant.
+Shared infrastructure is omitted: Open vSwitch bridges, uplinks and the links between them.
 
-An ACL that several tenants use belongs to no tenant, because its counters include the traffic of all of them.
+Shared ACLs are omitted too, because their counters would reveal the traffic of other tenants.
 
-An address group belongs to a tenant if only the tenant's ACLs use the group, and all interfaces in the group
-belong to the tenant.
+An address group is included if it contains only the tenant's interfaces and only the tenant's ACLs use it.
 """
 
 from __future__ import annotations

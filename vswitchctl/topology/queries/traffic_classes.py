@@ -102,7 +102,7 @@ def list_traffic_classes(*topologies: Topology) -> tuple[Traffic, ...]:
 
 
 def source_ports(topology: Topology) -> range:
-    """Return a range of source ports for test packets. The ACLs treat all these ports alike."""
+    """Return a range of source ports for test packets, chosen so that all match the same ACL rules."""
     edges = {
         edge
         for rule in _rules_in_use([topology])

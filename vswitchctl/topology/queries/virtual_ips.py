@@ -16,10 +16,10 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 
 def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
-    """Yield (network name, prefix) for each additional address that an interface is allowed to use.
+    """Yield (network name, prefix) for the extra addresses that are listed under `allowed` keys.
 
-    The addresses come from the `allowed` keys of interfaces and port groups. Port groups without NICs are
-    included, because a route may already point to one of their addresses.
+    Both interfaces and port groups have this key. Empty port groups count too, because a route may use one of
+    their addresses before any VM joins.
     """
     lists = [
         (interface.network, interface.allowed)
@@ -64,8 +64,8 @@ def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork
 def possible_holders(topology: Topology, network: str, address: str) -> tuple[str, ...]:
     """Return the interfaces between which a virtual IP can move on failover.
 
-    An interface can have the address as its own (key `ip`), or may be allowed to take it over (key
-    `allowed`). Both kinds are returned. The result is empty if no interface can take the address over.
+    These interfaces list the address under their key `ip` or `allowed`. The result is empty if there is no
+    standby interface, that is, none that lists the address only under `allowed`.
     """
     wanted = ip_address(address)
     declaring, allowed = set[str](), set[str]()

@@ -1,10 +1,9 @@
 """Find the NICs of the libvirt VMs that ACLs, groups and NAT rules refer to.
 
-A topology file can refer to VMs by port group or as `NETWORK/DOMAIN`. For example, 'web/web1' means the VM
-'web1' in the network 'web'. The VM does not have to exist.
+A topology file can refer to VMs by port group or by name. For example, 'web/web1' means the VM 'web1' in the
+network 'web'. The VM does not have to exist yet.
 
-This module does not query libvirt. `topology/members.py` has already copied each NIC's VM name and port group
-into the topology.
+The lookups use only the topology, to which `topology/members.py` has added the NICs from libvirt.
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}
 class JoinedInterface(Interface):
     """A VM interface that is configured in libvirt instead of the topology file.
 
-    This class is internal, and never appears in files or API responses. `held_name` is the VM's name in
-    libvirt. If several VMs have the same name, `held_name` is empty for all but the first VM.
+    `held_name` is the VM's name in libvirt, or '' if another VM already uses that name. This class never
+    appears in files or API responses.
     """
 
     portgroup: str
@@ -82,8 +81,8 @@ def split_reference_port(text: str) -> tuple[str, int] | None:
 def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[str, str], list[Member]]:
     """Group the NICs of libvirt VMs by (network, VM name).
 
-    If several VMs have the same name, the name refers to the VM whose NIC is listed first. NICs on hosts
-    outside `hosts` are skipped, unless `hosts` is empty.
+    If several VMs share a name, the VM that takes precedence comes first in the list. If `hosts` is not
+    empty, only the NICs on those hosts are included.
     """
     by_name = defaultdict[tuple[str, str], list[Member]](list)
     for member in sorted(effective(members), key=lambda member: member.name_rank):
@@ -93,9 +92,9 @@ def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[s
 
 
 def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
-    """Return each VM reference in a topology, such as 'web/web1', with the matching libvirt VMs.
+    """Resolve the VM references in a topology, such as 'web/web1', to the matching libvirt VMs.
 
-    Skip references that match only a VM declared in the topology file.
+    A reference is omitted if its only match is a VM that the topology file declares.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
@@ -136,8 +135,8 @@ def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
 class _Index(NamedTuple):
     """An index that finds the interfaces of VMs by VM name or by port group.
 
-    `by_name` is keyed by (network, VM name). `by_portgroup` is keyed by 'NETWORK/PORTGROUP', and omits the
-    NICs that the topology file declares.
+    The keys of `by_name` are pairs (network, VM name). The keys of `by_portgroup` have the form
+    'NETWORK/PORTGROUP'. Only NICs that are configured in libvirt have a port group.
     """
 
     by_name: Mapping[tuple[str, str], list[str]]

@@ -99,7 +99,7 @@ def expand_bridge_keys(expansion: Expansion, keys_by_node: Mapping[str, NodeKeys
             node_key, {interface: resolved(key) for interface, key in written_keys.of_interfaces.items()}
         )
         if not is_name(name) or node.get("kind") not in tuple(NODE_KINDS):
-            expansion.omit_link()  # Model validation reports the node's invalid name or kind later.
+            expansion.omit_link()  # Skip a node with an invalid name or kind. It is reported later.
         elif node["kind"] in ENDPOINT_KINDS:
             _link_interfaces(expansion, name, node.get("interfaces"), keys, links)
         elif node_key and node_key.bridge and node_key.bridge not in links[name]:

@@ -44,8 +44,8 @@ def copy_of(mapping: MarkedDict) -> MarkedDict:
 class Expansion:
     """A topology document whose shorthand syntax is being expanded.
 
-    `data` is the expanded document. `broken` lists the entries that failed to expand; for example, 'hosts/*'
-    means all hosts. Later checks report no further errors about these entries.
+    `data` is the expanded document. `broken` names the entries that could not be expanded, such as 'hosts/*'
+    for all hosts. Validation skips these entries to avoid follow-up errors.
     """
 
     def __init__(self, written: MarkedDict) -> None:
@@ -107,7 +107,7 @@ class Expansion:
             links.put(mark({"ends": [first, second]}, origin.place), origin.place)
 
     def omit_link(self) -> None:
-        """Record that an error prevented a link from being generated, to suppress follow-up errors."""
+        """Record that a link could not be generated, so that validation does not report it as missing."""
         self.broken.add("links/omitted")
 
     def _mutable_links(self, place: Place) -> MarkedList | None:

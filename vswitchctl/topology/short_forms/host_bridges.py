@@ -26,7 +26,7 @@ MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
 """The maximum number of links that the `hosts` shorthand may generate in one topology."""
 MAX_UPLINK_VLANS: Final = 250_000
-"""The limit on the total number of VLANs on the uplinks that are generated from `hosts` lists."""
+"""The `hosts` shorthand may generate at most this many VLANs, summed over all uplinks."""
 
 _HASH_LENGTH: Final = 6
 
@@ -54,7 +54,7 @@ class HostBridges:
         hosts = expansion.data.get("hosts")
         self.hosts: Mapping[str, object] = hosts if isinstance(hosts, MarkedDict) else {}
         self.incomplete = "hosts/*" in expansion.broken or not isinstance(hosts, MarkedDict | None)
-        """True if an error in the file may have prevented bridges from being generated."""
+        """True if some generated bridges may be missing because of an error in the topology file."""
         self.added = defaultdict[str, dict[str, MarkedDict]](dict)
         """Maps each LAN or overlay to the bridges that were generated from its `hosts` list."""
         self._nodes = dict(expansion.entries("nodes"))
@@ -74,10 +74,10 @@ class HostBridges:
         return self._host_of.get(self._full_names.get(bridge, bridge))
 
     def bridges_for(self, node: str, host: str, prefix: str | None, origin: Origin) -> list[str]:
-        """Return the bridges that could connect a host to a LAN or overlay, adding one if necessary."""
+        """Return the host's candidate bridges for a link to a LAN or overlay. Create a bridge if needed."""
         label = host or self._expansion.data.get("name")
         if not is_name(label):
-            self.incomplete = True  # Model validation reports the invalid name later.
+            self.incomplete = True  # Add no bridge for an invalid name, which is reported later.
             return []
         name = bridge_name(label, prefix or DEFAULT_PREFIX)
         if self._host_of.get(name) != host:
@@ -97,7 +97,7 @@ class HostBridges:
         self.incomplete = True
         other_host = self._host_of.get(name)
         if other_host == HOME:
-            return  # A later check reports the real mistake: the other bridge lacks a `host` key.
+            return  # The conflicting bridge only lacks a `host` key, which a later check reports.
         owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
         message = (
             f"cannot add the bridge '{name}' for {_describe_host(host)}, because the name is already used by "
@@ -154,7 +154,7 @@ def expand_host_bridges(expansion: Expansion, keys_by_node: Mapping[str, NodeKey
     vlans = 0
     for name, node in expansion.entries("nodes"):
         if node.get("kind") not in SPANNING_KINDS:
-            # A `hosts` key on any other kind of node is an error, which validation reports later.
+            # Only LANs and overlays may have a `hosts` key. Validation reports any other use later.
             bridges.incomplete |= "hosts" in node
             continue
         if "hosts" not in node and "bridge_prefix" not in node:
@@ -186,9 +186,9 @@ def _describe_host(host: str) -> str:
 
 
 def _count_vlans(node: MarkedDict) -> int:
-    """Count the VLANs on one uplink to this LAN, to enforce the limit MAX_UPLINK_VLANS.
+    """Return how much one uplink to this LAN counts towards the limit MAX_UPLINK_VLANS.
 
-    If the uplink is a bond, each interface after the first counts as one more VLAN.
+    The result is the number of VLANs. A bond with N interfaces adds N - 1.
     """
     trunk, interface = node.get("trunk"), node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
@@ -245,7 +245,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
     origin = Origin(("nodes", name, "hosts"), node.places["hosts"])
     hosts: dict[str, Origin] | None = None
     if not is_name(name) or (bridges.incomplete and not bridges.hosts):
-        pass  # Another check reports the invalid node name or the invalid list of hosts.
+        pass  # Skip the node if its name or the `hosts` section is invalid. Both are reported elsewhere.
     elif value == ALL:
         hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
     elif isinstance(value, MarkedList | str):
@@ -265,7 +265,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
 def _connected_hosts(
     expansion: Expansion, keys_by_node: Mapping[str, NodeKeys], bridges: HostBridges
 ) -> set[tuple[str, str | None]]:
-    """Find the hosts that the file already links to a LAN or overlay, as (node name, host) pairs."""
+    """Return a pair (LAN or overlay, host) for each connection that the file declares explicitly."""
     lan_of = {
         name: node["lan"]
         for name, node in expansion.entries("nodes")
@@ -297,7 +297,7 @@ def _link_bridges(
 
 
 def _insert_bridges(expansion: Expansion, added: Mapping[str, Mapping[str, MarkedDict]]) -> None:
-    """Insert each generated bridge into `nodes`, just before the LAN or overlay that needs the bridge."""
+    """Add the generated bridges to the `nodes` section, each just before its LAN or overlay."""
     declared: MarkedDict = expansion.data["nodes"]
     nodes = MarkedDict(declared.place)
     for name, node in declared.items():

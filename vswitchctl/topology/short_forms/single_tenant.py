@@ -8,14 +8,14 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS, Expansion, copy_of, is_name
 
 _PLACEHOLDER: Final = "unnamed"
-"""A name that replaces an invalid tenant name, so that validation can find the other errors."""
+"""The placeholder for an invalid tenant name, which lets validation continue."""
 
 
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
-    """If the file has only one tenant, make it the default for networks, endpoints and routers.
+    """Fill in the missing `tenant` keys if the file has only one tenant.
 
-    If the file has no tenants, create a tenant that is named after the topology. No tenant is created for a
-    fragment of a topology (`partial`), because a fragment has no name.
+    If the file has no tenants, first create a tenant with the topology's name. That step is skipped if
+    `partial` is true, because a topology fragment has no name.
     """
     owned = [
         (section, name, entry)
