@@ -14,9 +14,10 @@ from vswitchctl.errors import Unreachable
 class FailoverTransport(httpx.AsyncBaseTransport):
     """An HTTP transport that switches to another host's daemon when the current daemon stops.
 
-    `find_sockets` returns the API socket of each host that is powered on. The function is called for each
-    request, because the path of a socket changes when its host restarts. `no_daemon` returns the error that a
-    request raises if no daemon is running.
+    `find_sockets` returns the API socket of each running host. It is called for every request, because a host
+    gets a new socket path when it restarts.
+
+    `no_daemon` builds the exception to raise if all daemons are down.
     """
 
     def __init__(
@@ -25,7 +26,7 @@ class FailoverTransport(httpx.AsyncBaseTransport):
         self._find_sockets = find_sockets
         self._no_daemon = no_daemon
         self._current_host = ""
-        # Unix sockets need no TLS. This dummy TLS context only stops httpx from loading all CA certificates.
+        # Give httpx an empty TLS context, so that it does not needlessly load all CA certificates.
         self._unused_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:

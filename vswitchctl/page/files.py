@@ -29,7 +29,7 @@ MEDIA_TYPES = {
 }
 
 HEADERS = {
-    # Allow scripts and styles only from the web UI's files, so that text from users or VMs is never run.
+    # Prevent cross-site scripting by allowing only the web UI's own scripts and styles.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self';"
     " img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",

@@ -29,7 +29,7 @@ NPM_TIMEOUT = 300
 
 
 class DownloadError(Exception):
-    """The library could not be downloaded or stored."""
+    """Raised if Cytoscape.js cannot be downloaded or saved."""
 
     def __init__(self, reason: str, remedy: str) -> None:
         super().__init__(f"{reason}; {remedy}")

@@ -1,8 +1,10 @@
 """Serve the web UI on a loopback port, and forward its API requests to a daemon.
 
-This proxy is needed because a browser cannot open a Unix socket. Other local users can also connect to a
-loopback port, so each API request must contain the access key from the link that `vswitchctl ui` prints.
-Unlike a cookie, the key is never sent automatically by the browser.
+This proxy is needed because a browser cannot open the daemon's Unix socket.
+
+Any local user can connect to a loopback port, so every API request needs an access key. `vswitchctl ui`
+prints a link that contains the key. The key is not a cookie, because a browser would also send a cookie with
+forged requests.
 """
 
 from __future__ import annotations
@@ -31,15 +33,15 @@ FORWARDED_RESPONSE_HEADERS = ("content-type", "etag", "link", "location", "retry
 ONE_TIME_CODE_PATH = "/open/"
 """The URL path at which a browser exchanges a one-time code for the web UI's access key.
 
-The browser is started with the code instead of the key, because all local users can read its command line.
+This exchange keeps the key out of the browser's command line, which all local users can read.
 """
 
 
 def local_page(daemon: httpx.AsyncClient, key: str, code: str = "") -> ASGIApp:
     """Create an ASGI app that serves the web UI and forwards API requests to `daemon`.
 
-    Each API request must send `key` as its bearer token. `code` is the one-time code that a browser can
-    exchange for the key. An empty `code` disables the exchange.
+    Each API request must send `key` as its bearer token. If `code` is set, a browser can use it once to
+    obtain the key.
     """
     return Page(_Relay(daemon, key, code))
 

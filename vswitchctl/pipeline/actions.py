@@ -1,7 +1,7 @@
-"""Encode the actions of OpenFlow 1.4.1 section 7.2.5 and the Nicira extensions of ovs-actions(7).
+"""Encode OpenFlow actions (OpenFlow 1.4.1 section 7.2.5) and Nicira extensions (ovs-actions(7)).
 
-If an action has two encodings, this module uses the encoding that Open vSwitch returns unchanged in a flow
-dump.
+Some actions have two valid encodings. This module picks the same encoding as Open vSwitch, so that dumped
+flows can be compared byte for byte.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ _OUTPUT_TRUNC, _CONTROLLER, _CLONE, _CT_CLEAR, _NAT, _CHECK_PKT_LARGER = 39, 37,
 _DELETE_LEARNED = 2
 """The learn action's flag NX_LEARN_F_DELETE_LEARNED.
 
-With this flag, deleting the learn action also deletes the flows that the action created.
+With this flag, learned flows are deleted together with the flow that created them.
 """
 
 _USERDATA = 3
@@ -303,8 +303,7 @@ def ct(
 def nat(end: str, version: int, address: int | Var, port: int | Var | None) -> Action:
     """Return a NAT action, which must be the first action inside `ct`.
 
-    `end` is 'src' for source NAT or 'dst' for destination NAT. If `port` is None, the action specifies no
-    port.
+    Set `end` to 'src' for source NAT or to 'dst' for destination NAT. The port is optional.
     """
     length, present = (4, _NAT_IPV4) if version == 4 else (16, _NAT_IPV6)
     flags = _u16({"src": 1, "dst": 2}[end], present | (0 if port is None else _NAT_PORT))
@@ -360,10 +359,10 @@ Open vSwitch calls it NXAC2PT_METER_ID in lib/ofp-actions.c.
 
 
 def controller(userdata: bytes, meter: int = 0) -> Action:
-    """Send a copy of the whole packet to the controller. `userdata` tells the controller why.
+    """Send a copy of the whole packet to the controller, with `userdata` attached.
 
-    `meter` is the ID of a meter that rate-limits the copies in the datapath. If the ID is 0 or unknown, Open
-    vSwitch uses the bridge's controller meter (ofproto_fix_controller_action in ofproto.c).
+    `meter` is the ID of the meter that rate-limits these packets. Without a valid ID, Open vSwitch uses the
+    bridge's default controller meter (ofproto_fix_controller_action in ofproto.c).
     """
     userdata_property = pad((_u16(_USERDATA, 4 + len(userdata)) + userdata,))
     meter_property = [_u16(_CONTROLLER_METER, 8) + _u32(meter)] if meter else []
@@ -378,14 +377,14 @@ This is the 16-bit number from OpenFlow 1.0, because Nicira actions use 16-bit p
 """
 
 _FORCE_CLONE = _encode_nicira(_OUTPUT_TRUNC, _u16(OFPP_TABLE), _u32(14))
-"""A dummy action that forces Open vSwitch to really copy the packet in a clone action.
+"""A dummy action that stops Open vSwitch from optimising away a `clone` action.
 
-Open vSwitch skips the copy if it considers all actions in the clone reversible (reversible_actions in
-ofproto-dpif-xlate.c). That check misses a meter behind a resubmit, so the meter could drop the original
-packet.
+Open vSwitch does not copy the packet if it can undo all actions inside the clone (reversible_actions in
+ofproto-dpif-xlate.c). However, it overlooks meters in tables that the clone resubmits to. Such a meter would
+then drop the original packet instead of the copy.
 
-The dummy action is output(port=table,max_len=14). It sends nothing, but Open vSwitch considers it
-irreversible.
+The dummy action is output(port=table,max_len=14). It sends nothing, but Open vSwitch assumes that it cannot
+be undone.
 """
 
 
@@ -398,22 +397,22 @@ def clone(*actions: Action) -> Action:
 
 
 def apart(*actions: Action) -> Action:
-    """Apply actions to a copy of the packet, so that a meter can drop only that copy.
+    """Apply actions to a copy of the packet, so that a meter cannot drop the original.
 
-    When a meter drops a packet, the datapath skips the rest of the action list. Without the copy, one port
-    over its rate limit would stop a flooded frame from reaching all later ports.
+    This matters for flooding. Without the copy, a frame that exceeds one port's rate limit would also be lost
+    for all remaining ports.
     """
     return clone(Action("output", _FORCE_CLONE), *actions)
 
 
 def drop() -> Action:
-    """Return an empty action. It only makes explicit in the source code that a flow drops packets."""
+    """Return an empty action, because OpenFlow expresses a drop as the absence of actions."""
     return Action("drop", ())
 
 
 @dataclass(frozen=True, slots=True)
 class Spec:
-    """An argument of a learn action, which adds one match or one action to the learned flow.
+    """One argument of a `learn` action. It defines a match or an action of the learned flow.
 
     `matches` is the name of the field to match, and `sets` is the name of the field to write.
     """

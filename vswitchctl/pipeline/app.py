@@ -19,7 +19,7 @@ APP_GROUP = "vswitchctl.apps"
 _installed_tables: dict[int, Table] = {}
 """A cache of the OpenFlow tables of all loaded plugins, keyed by table number.
 
-Because of this cache, installing a plugin does not affect a running daemon.
+A running daemon keeps using the cached tables, even if another plugin is installed later.
 """
 
 
@@ -61,10 +61,9 @@ class Part(NamedTuple):
 
 
 class Parts(NamedTuple):
-    """A list of items, such as ports, that each have their own cached group of OpenFlow flows.
+    """A list of items, such as ports, with a function that returns the flows for each item.
 
-    `part(item)` returns an item's group, and must be a pure function. Its result is cached by the item's
-    object identity.
+    The function `part` must be pure, because its result is cached for each item object.
     """
 
     items: Sequence[Any]
@@ -72,7 +71,7 @@ class Parts(NamedTuple):
 
 
 def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
-    """Yield each flow group (`Part`), expanding every `Parts` list into its groups."""
+    """Flatten a mix of `Part` objects and `Parts` collections into individual `Part` objects."""
     for group in parts:
         if isinstance(group, Parts):
             yield from map(group.part, group.items)
@@ -82,9 +81,10 @@ def single(parts: Iterable[Part | Parts]) -> Iterator[Part]:
 
 @runtime_checkable
 class ReadingApp(App, Protocol):
-    """A plugin that declares which attributes of the bridge's configuration (`Switch`) it reads.
+    """A plugin that declares which bridge settings its flows depend on.
 
-    The plugin's flows are cached until one of these attributes changes.
+    `reads` lists the attribute names of these settings in `Switch`. The flows are rebuilt only if one of the
+    settings changes.
     """
 
     @property

@@ -59,7 +59,8 @@ def parse_connection(line: str) -> Connection:
             int(dport_text),
         )
         reply_src, reply_dst, reply_sport, reply_dport = dst, src, dport, sport
-        if reply != [destination, source, dport_text, sport_text]:  # NAT changed the reply tuple.
+        # With NAT, the reply has other addresses or ports.
+        if reply != [destination, source, dport_text, sport_text]:
             reply_src, reply_dst, reply_sport, reply_dport = (
                 canonical_address(reply[0]),
                 canonical_address(reply[1]),

@@ -45,9 +45,9 @@ MASK = 0xFF << 56
 RULE_BITS = 16
 
 LEARNED_RULE = 0xFFFF
-"""The rule number in the cookies of flows that a learn action created.
+"""The reserved rule number that marks a flow's cookie as created by a `learn` action.
 
-The switch adds these flows by itself, so the daemon must not delete them as stale.
+The switch adds learned flows by itself, so the daemon must not delete them as stale.
 """
 
 
@@ -57,9 +57,9 @@ def _hash_owner(owner: Owner) -> int:
 
 
 _cached_owner_hash = lru_cache(maxsize=65536)(_hash_owner)
-"""A cached version of `_hash_owner`, which hashes a topology object's name into a flow cookie.
+"""Hash a topology object's name into a flow cookie, and cache the result.
 
-Call it only for objects that have flows. Other objects are numerous and would waste cache space.
+To keep the cache small, use the uncached `_hash_owner` for objects that have no flows.
 """
 
 
@@ -92,7 +92,7 @@ def without_rule(value: int) -> int:
 def beginning(owner: Owner) -> bytes:
     """Return the 6-byte cookie prefix that all flows of a topology object share.
 
-    A `FlowValue` begins with the cookie, so it begins with this prefix too.
+    Use the prefix to find the object's flows, because an encoded `FlowValue` starts with its cookie.
     """
     return cookie(owner).to_bytes(8, "big")[: -RULE_BITS // 8]
 
@@ -121,10 +121,10 @@ def rules_of(topology: Topology, places: Places) -> Iterator[AclCookie]:
 
 
 def owners_of(topology: Topology, places: Places) -> dict[int, Owner]:
-    """Return a dictionary for looking up which topology object a flow cookie belongs to.
+    """Map flow cookies to the topology objects that they identify.
 
-    Objects such as networks and ACLs are keyed by their cookie with the rule number set to 0. Individual ACL
-    rules are keyed by their full cookie, and are named 'acls/NAME/NUMBER'.
+    Each object, such as a network or an ACL, has one entry, whose cookie has rule number 0. Each ACL rule has
+    an additional entry, with a name such as 'acls/web/3'.
     """
     owners = (Owner(topology.name, entity) for entity in entities(topology))
     rules = {
@@ -150,7 +150,7 @@ def resolve(value: int, owners: Mapping[int, Owner]) -> tuple[Owner, int] | None
 def shown_rule(owner: Owner | None, rule: int) -> int:
     """Convert a flow's internal rule number to the number that users see.
 
-    For a route or a NAT rule, users see its list position in the topology file. All other numbers are
-    returned unchanged.
+    The two numbers differ only for routes and NAT rules, which users identify by their position in the
+    topology file.
     """
     return place_in_list(rule) if owner is not None and owner.entity.startswith("routers/") else rule

@@ -1,7 +1,7 @@
-"""Parse megaflows and datapath ports as ovs-vswitchd 3.1 prints them (ovs-vswitchd(8), ovs-dpctl(8)).
+"""Parse the megaflows and datapath ports that ovs-vswitchd 3.1 prints.
 
-The parser is strict, and skips lines in any other format. Flows are dumped with port numbers instead of
-names, so a flow contains only numbers and Open vSwitch keywords.
+See ovs-vswitchd(8) and ovs-dpctl(8) for the format. Lines in any other format are skipped. Flow dumps must
+show port numbers, because the parser does not handle arbitrary port names.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ _FLOW = re.compile(
     r"(?: flags:[A-Za-z.|]+,)?(?: offloaded:\w+,)?(?: dp:\w+,)? actions:(.+?)(?:, dp-extra-info:.*)?"
 )
 _UNNAMED_KEY = re.compile(r",key\d+\((?:[0-9a-f]{2}[ /]?)*\)")
-"""A pattern for kernel match fields that ovs-vswitchd does not know, such as `key32(00 00/00 00)`.
+"""A pattern for match fields that the kernel supports but ovs-vswitchd does not know.
 
-ovs-vswitchd prints these fields by number, but rejects them as input. Linux 5.18 and later use key32 for IPv6
-extension headers. See format_generic_odp_key in lib/odp-util.c.
+ovs-vswitchd prints these fields by number, but cannot parse them (format_generic_odp_key in lib/odp-util.c).
+An example is `key32(00 00/00 00)`, which stands for IPv6 extension headers since Linux 5.18.
 """
 
 _IN_PORT = re.compile(r"(?:^|,)in_port\((\d+)\)")
@@ -28,17 +28,17 @@ _NON_FORWARDING_ACTION = re.compile(
     r"drop|ct_clear|pop_vlan|push_vlan\(.*\)|set\(.*\)|meter\(\d+\)|trunc\(\d+\)|ct(?:\(.*\))?|sample\(.*userspace.*\)"
     r"|userspace\(.*\bcontroller\(.*\)"
 )
-"""A pattern for datapath actions that do not forward the packet, such as pop_vlan.
+"""A pattern for datapath actions that do not forward the packet to a port.
 
-A flow counts as a drop if all its actions match this pattern. Sending a copy to the controller does not count
-as forwarding.
+Examples are pop_vlan and sending a copy to the controller. A flow that has only these actions drops its
+packets.
 """
 
 _LENGTH_CHECK = re.compile(r"check_pkt_len\((size=\d+,gt\(.*\),le\(.*\))\)")
 """A pattern for the datapath action check_pkt_len, which branches on the packet length.
 
-Oversized packets always go to the controller, so only the branch for normal packets shows whether a flow
-drops traffic.
+Drop detection ignores the branch for oversized packets, because that branch always sends the packet to the
+controller.
 """
 
 _DATAPATH = re.compile(r"(netdev|system)@ovs-\1:")
@@ -139,8 +139,10 @@ def wildcarded(key: str) -> frozenset[str]:
 def partly_masked(key: str) -> dict[str, str]:
     """Return the masks of a megaflow's partly wildcarded header fields.
 
-    The kernel prints wildcarded bits as zeroes, so a packet to 10.1.2.3 may appear as 10.0.0.0. An IP address
-    mask is returned as a prefix length, or as '' if it is not a prefix.
+    Without its mask, a value is misleading. For example, a flow for 10.0.0.0/8 would seem to match only
+    10.0.0.0.
+
+    IP masks are returned as prefix lengths. A non-contiguous IP mask is returned as ''.
     """
     return {
         header: _mask_text(mask)

@@ -145,9 +145,9 @@ def _check_actions(table: Table, actions: Sequence[Action], goto: Table | None) 
 
 
 def _resolve_next(table: Table) -> Table:
-    """Resolve `goto=NEXT` to the first built-in table of the next pipeline stage.
+    """Return the table that `goto=NEXT` jumps to: the first built-in table of the next stage.
 
-    `inserted_tables.py` may later redirect the jump to a plugin's table.
+    If plugins add tables in between, `inserted_tables.py` adjusts the jump later.
     """
     stage = STAGE_AHEAD.get(table.id)
     if stage is None:
@@ -161,7 +161,8 @@ def _resolve_next(table: Table) -> Table:
 def _encode_meter(table: Table, meter: int | Var | None) -> list[Part]:
     """Encode the meter instruction of a flow.
 
-    The meter is the first instruction, as in Open vSwitch, so no action applies to a packet over the limit.
+    As in Open vSwitch, the meter comes before all other instructions. A packet over the rate limit is
+    therefore dropped before any action runs.
     """
     if meter is None:
         return []
@@ -188,7 +189,7 @@ def _encode_instructions(actions: Sequence[Action], goto: Table | None) -> list[
 class _TemplateBase:
     """The base class of flow templates, which are OpenFlow flows with variables to fill in.
 
-    Callers pass a cookie, and then one value for each variable name in `vars`. `tables` is used only in error
+    To build a flow, pass a cookie and a value for each variable. `tables` holds the table names for error
     messages.
     """
 
@@ -321,10 +322,10 @@ class Template(_TemplateBase):
 
 
 class TemplateSet(_TemplateBase):
-    """A set of templates whose flows are always encoded together, such as the flows of one port.
+    """A set of flow templates that are filled in together, such as the templates for one port.
 
-    All templates receive the same cookie and the same variable values. `vars` lists the variables in order of
-    first appearance. Flows with identical instructions share one bytes object.
+    All templates receive the same cookie and the same values. `vars` lists their variables in order of
+    appearance. To save memory, identical instructions are stored only once.
     """
 
     def __init__(self, *templates: Template) -> None:
@@ -354,7 +355,7 @@ class TemplateSet(_TemplateBase):
 
 
 def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | None) -> tuple[str, ...]:
-    """Return the names of a template's variables in the order in which the caller wrote them."""
+    """Return the names of a flow template's variables, in order of first appearance."""
     values = (entry[0] if isinstance(entry, tuple) else entry for entry in match.values())
     matched = [value.name for value in values if isinstance(value, Var)]
     return tuple(
@@ -363,10 +364,7 @@ def _variable_names(match: Match, actions: Sequence[Action], *last: int | Var | 
 
 
 def _forbidden_bits(columns: Sequence[str], parts: Sequence[Part]) -> tuple[int, ...]:
-    """Return one overflow mask for each template variable.
-
-    If `value & mask` is not 0, the value does not fit into its OpenFlow field.
-    """
+    """For each template variable, return a mask of the bits that do not fit into its OpenFlow field."""
     allowed = dict.fromkeys(columns, -1)
     for part in parts:
         if isinstance(part, Number):

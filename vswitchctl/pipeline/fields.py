@@ -208,7 +208,8 @@ _TCP, _UDP, _SCTP = ((*_IP, _require("nw_proto", proto)) for proto in (PROTO_TCP
 _ICMP = (*_IPV4, _require("nw_proto", PROTO_ICMP))
 _ICMPV6 = (*_IPV6, _require("nw_proto", PROTO_ICMPV6))
 _TRACKED = (Prerequisite("ct_state", frozenset({CT_VALID[0]}), mask=CT_VALID[1]),)
-# A match on conntrack ports needs ct_nw_proto, or Open vSwitch silently omits the ports from flow dumps.
+# A flow that matches conntrack ports must also match ct_nw_proto.
+# Without ct_nw_proto, Open vSwitch silently omits the ports when it dumps the flow.
 _CT_PORTS = (
     *_TRACKED,
     _require("ct_nw_proto", PROTO_TCP, PROTO_UDP, PROTO_SCTP, PROTO_ICMP, PROTO_ICMPV6),
@@ -236,8 +237,10 @@ def _declare_field(
 ) -> Field:
     """Create an OpenFlow field definition, and register it in `FIELDS`.
 
-    Declare fields in the order in which Open vSwitch encodes them in a match. `nxm` is the field's legacy NXM
-    (class, number), if Open vSwitch still uses that form in actions.
+    Declare fields in the order in which Open vSwitch encodes them in a match.
+
+    Inside actions, Open vSwitch identifies some fields by an older NXM header. For those fields, pass the
+    header's class and number as `nxm`.
     """
     header, action_header = (
         oxm_class << 16 | number << 9 | length

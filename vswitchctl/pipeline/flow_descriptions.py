@@ -1,6 +1,7 @@
-"""Describe a flow in plain words, using the names of register bits, networks, ports and tables.
+"""Translate a flow from ovs-ofctl syntax into plain words.
 
-The input is any text from `decode.py`. A field or action without a description is left unchanged.
+Registers, networks, ports and tables are shown by name instead of by number. Unknown fields and actions are
+left unchanged.
 """
 
 from __future__ import annotations
@@ -152,9 +153,9 @@ def split_actions(text: str) -> list[str]:
 
 
 _PUNT_DETAIL = re.compile(rf"resubmit\(,{PUNT.id}\)|\w+:0x\w{{16}}->{PUNT_RULE.field.name}(\[\])?")
-"""A pattern for the helper actions that are part of sending a packet to the daemon.
+"""A pattern for the low-level actions that help to send a packet to the daemon.
 
-Flow descriptions hide these actions, and say "send to the daemon" once for the whole sequence.
+The readable description of a flow omits these actions, and just says "send to the daemon".
 """
 
 
@@ -273,7 +274,7 @@ _ACTION_FORMATTERS = (
         lambda match, _: f"look up the packet in table {table_word(int(match[1]))}",
     ),
     (re.compile(r"ct\((.*)\)$"), _ct_words),
-    # A trace prints `ct(nat)` and then repeats `nat` on its own line, so hide the duplicate.
+    # Hide a standalone `nat` line, because `ofproto/trace` already shows it inside `ct(nat)`.
     (re.compile(r"nat(\(.*)?$"), lambda match, _: ""),
     (re.compile(r"clone\((.*)\)$"), lambda match, names: f"a copy ({action_words(match[1], names)})"),
     (re.compile(r"learn\(.*"), lambda match, _: "learn the sender's address"),

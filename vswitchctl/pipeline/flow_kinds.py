@@ -3,8 +3,7 @@
 Flows are of the same "kind" if they have the same table, match fields and action types. They need the same
 datapath features, so testing one flow of each kind is enough. A few dozen tests can cover 100,000 flows.
 
-The arguments of an unknown action may affect support, so flows of one kind must also agree on those
-arguments.
+To be safe, unknown actions are compared in full, including their arguments.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ APPLY_ACTIONS, METER = b"\x00\x04", b"\x00\x06"
 OUTPUT, SET_FIELD = b"\x00\x00", b"\x00\x19"
 """The type codes of the output and set_field actions (ofp_action_type).
 
-When flows are grouped, the field value and any non-reserved port number are ignored. They do not affect
-whether a datapath supports the action.
+Datapath support for these actions does not depend on the value that is set or on the output port, except for
+reserved ports.
 """
 
 LOAD, CONJUNCTION = b"\x00\x00\x23\x20\x00\x07", b"\x00\x00\x23\x20\x00\x22"
 """The type codes of the Nicira actions `load` and `conjunction`.
 
-When flows are grouped, the loaded value and the conjunction ID are ignored. They do not affect whether a
-datapath supports the action. See NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
+Datapath support for these actions does not depend on the loaded value or the conjunction ID. See
+NXAST_REG_LOAD and NXAST_CONJUNCTION in lib/ofp-actions.c of Open vSwitch.
 """
 
 RESERVED = b"\xff"
@@ -41,30 +40,31 @@ RESERVED = b"\xff"
 CT_STATE = b"\x00\x01\xd3"
 """The OXM header of a masked match on ct_state (NXM_NX_CT_STATE).
 
-Flows with different ct_state flags are tested separately, because a datapath may support only some flags.
+A datapath may support only some ct_state flags, so each combination of flags needs its own test.
 """
 
 MAX_CACHED_LAYOUTS = 16
-"""The maximum number of flow layouts to cache for each combination of table and flow size.
+"""The maximum number of cache entries for flows that have the same table and the same size.
 
-The cache is searched linearly. Without a limit, the search could take longer than parsing the flow.
+The entries are searched one by one, so a longer list could be slower than parsing the flow.
 """
 
 Kind = tuple[int, bytes, bytes]
 
 
 def kind(key: FlowKey, value: FlowValue) -> Kind:
-    """Return a flow's kind, which consists of its table, its match fields and its action types.
+    """Classify a flow by its table, its match fields and its action types.
 
-    A datapath either accepts or refuses all flows of one kind.
+    If a datapath supports one flow, it supports all flows with the same classification.
     """
     return key[0], _match_signature(key), _instruction_signature(value[HEAD:])
 
 
 def _match_signature(key: FlowKey) -> bytes:
-    """Return the OXM headers of a flow's match fields, and the value of a ct_state match.
+    """Return a signature that shows which fields a flow matches on.
 
-    The last byte of a header is the field's length (OpenFlow 1.4.1 section 7.2.3.2).
+    The signature consists of the fields' OXM headers (OpenFlow 1.4.1 section 7.2.3.2). Values are left out,
+    except for the value of ct_state.
     """
     fields, start, end = b"", 3, len(key)
     while start + 4 <= end:
@@ -90,10 +90,10 @@ def _action_signature(action: bytes) -> bytes:
 
 
 def _significant_length(action: bytes) -> int:
-    """Return how many bytes at the start of an action to compare when grouping similar flows.
+    """Return how many leading bytes of an encoded action determine whether a datapath supports it.
 
-    The remaining bytes hold values that do not affect datapath support. The first byte of an output port is
-    compared, because it distinguishes reserved ports from ordinary ports.
+    For an output action, this includes the first byte of the port number, which shows whether the port is
+    reserved.
     """
     if action[:2] == SET_FIELD:
         return 8
@@ -105,7 +105,7 @@ def _significant_length(action: bytes) -> int:
 
 
 class Kinds:
-    """Classifies flows by the datapath features they need. A cache avoids parsing similar flows again."""
+    """Classifies flows by the datapath features that they need, and caches the results."""
 
     def __init__(self) -> None:
         self._layouts = defaultdict[tuple[int, int, int], list[tuple[Struct, tuple[bytes, ...], Kind]]](list)
@@ -125,10 +125,10 @@ class Kinds:
 
 
 def _build_layout(key: FlowKey, value: FlowValue) -> Struct:
-    """Return a `Struct` that extracts a fingerprint from an encoded flow (`key + value`).
+    """Return a `Struct` that extracts a fingerprint from an encoded flow.
 
-    The fingerprint consists of all length fields and the bytes that affect datapath support. Comparing
-    fingerprints finds similar flows without parsing them.
+    Flows with the same fingerprint need the same datapath features. Comparing fingerprints is faster than
+    parsing each flow.
     """
     formats, start = ["1s2x"], 3
     while start + 4 <= len(key):

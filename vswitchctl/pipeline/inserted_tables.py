@@ -1,8 +1,7 @@
-"""Route packets through the OpenFlow tables that plugins add to a bridge's pipeline.
+"""Connect the OpenFlow tables that plugins add to the rest of a bridge's pipeline.
 
-Plugins do not know about each other, so their flows initially jump to built-in tables. This module rewrites
-the jumps so that packets visit the added tables first. An added table is skipped on bridges where it has no
-flows.
+A plugin knows nothing about the tables of other plugins, so its flows would jump past them. This module
+rewrites those jumps to include the added tables. Empty tables are left out.
 """
 
 from __future__ import annotations
@@ -35,14 +34,14 @@ AppFlows = Mapping[Hashable, FlowTable]
 
 
 class TableLinker:
-    """Rewrites a bridge's flows so that packets visit the tables that plugins add. Results are cached."""
+    """Connects plugin tables to a bridge's pipeline by rewriting table jumps, and caches the result."""
 
     def __init__(self, apps: Sequence[App]) -> None:
         inserted = {table: app.name for app in apps for table in app.tables if table.stage is not None}
         self._app_names = dict(sorted(inserted.items(), key=lambda item: item[0].id))
         self._inputs: tuple[list[Table], Owner] | None = None
         self._previous: dict[str, tuple[AppFlows, AppFlows]] = {}
-        """The last input and output of `_link_app` for each plugin, cached to skip unchanged flows."""
+        """A cache of each plugin's original and rewritten flows, used to avoid rewriting them again."""
 
     def link(self, flows: PartedTable, bridge: Owner) -> PartedTable:
         """Return the bridge's flows, rewritten so that packets visit the tables that plugins add."""
@@ -65,7 +64,7 @@ class TableLinker:
         }
         for table in tables:
             if self._app_names[table] == app:
-                # Add a table-miss flow that goes to the next table, unless the plugin defines its own.
+                # If the plugin has no table-miss flow, add one that continues to the next table.
                 key, value = flow(table, 0, {}, goto=NEXT, cookie=cookie(bridge))
                 if not any(key in part for part in parts.values()):
                     linked["default flow", table] = _redirect_part({key: value}, tables)
@@ -85,8 +84,8 @@ def _redirect_part(part: FlowTable, tables: Sequence[Table]) -> FlowTable:
 def _redirect_flow(source_id: int, value: FlowValue, tables: Sequence[Table]) -> FlowValue:
     """Rewrite a flow's table jumps, so that packets visit the tables that plugins add.
 
-    A jump to the start of a pipeline stage is redirected to the first plugin table of that stage. To prevent
-    loops, only tables after the flow's own table (`source_id`) are considered.
+    If a plugin has inserted a table in front of a jump's target, the jump goes to that table instead. A jump
+    is never redirected backwards, because that would create a loop.
     """
     for offset in _find_jumps(value):
         for table in tables:

@@ -24,9 +24,10 @@ class Var:
 
 
 class Term(NamedTuple):
-    """Describes how to shift and mask a variable's value to place it in a field of an encoded flow.
+    """The bit shifts and the mask that position a variable's value within an encoded field.
 
-    The formula is `((value >> right) << left) & mask`. A negative `right` shifts to the left.
+    The formula is `((value >> right) << left) & mask`. If `right` is negative, the first shift goes left
+    instead.
     """
 
     var: str
@@ -39,8 +40,8 @@ class Term(NamedTuple):
 class Number:
     """A placeholder for a big-endian integer of `size` bytes in a flow template.
 
-    Its value is the constant `base` ORed with the variables in `terms`. `limit` lists the bits that each
-    variable may use, which keeps the variables from overlapping.
+    The integer is the bitwise OR of the constant `base` and the variables in `terms`. `limit` holds a mask of
+    the allowed bits for each variable, so that variables cannot overlap.
     """
 
     size: int
@@ -77,10 +78,10 @@ _FORMAT = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
 def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
-    """Convert the 6-byte and 16-byte integers of a flow template to sizes that `struct` supports.
+    """Convert 6-byte and 16-byte integers to 8-byte integers, which `struct` can pack.
 
-    A 6-byte integer is merged with the two constant bytes before it. A 16-byte integer is split into two
-    8-byte integers.
+    A 6-byte integer is extended with the two bytes that precede it in the flow template. A 16-byte integer is
+    split in half.
     """
     literal = b""
     for part in parts:
@@ -106,9 +107,9 @@ def _to_packable_sizes(parts: Sequence[Part]) -> Iterator[Part]:
 
 
 def packed(parts: Sequence[Part]) -> tuple[Struct, list[Part]]:
-    """Return the `Struct` that encodes a flow template, and the list of items for it to pack.
+    """Return a `Struct` for a flow template, together with the arguments for `Struct.pack`.
 
-    Each item is either constant bytes or a placeholder for an integer.
+    Each argument is either constant bytes or a placeholder for an integer.
     """
     items = list(_to_packable_sizes(parts))
     formats = (f"{len(item)}s" if isinstance(item, bytes) else _FORMAT[item.size] for item in items)
@@ -128,8 +129,8 @@ class Layout:
         self._items = [
             item if isinstance(item, bytes) else _build_column_function(item, index) for item in items
         ]
-        # The method `one` puts all variables, derived values and constants into a single tuple.
-        # Precompute the tuple index of each argument that `Struct.pack` needs.
+        # When a flow is encoded, its variables, computed values and constants are put in one tuple.
+        # For speed, work out in advance which tuple element each argument of `Struct.pack` uses.
         numbers = [item for item in items if isinstance(item, Number) and not _is_plain_variable(item)]
         derived = {(item.base, item.terms): item for item in numbers}
         self._derived_functions = [_build_row_function(item, index) for item in derived.values()]
@@ -177,7 +178,7 @@ def _is_plain_variable(item: Number) -> bool:
 
 
 def _build_row_function(item: Number, index: dict[str, int]) -> Callable[[Sequence[int]], int]:
-    """Return a function that computes the value of the placeholder `item` for a single flow."""
+    """Return a function that computes an integer in a flow from the template's variable values."""
     base = item.base
     terms = [(index[term.var], term.left, term.right, term.mask) for term in item.terms]
     if len(terms) == 1 and terms[0][2] >= 0:

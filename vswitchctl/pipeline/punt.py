@@ -1,8 +1,9 @@
 """Send (punt) packets from the switch to the daemon, and build the daemon's packet-out replies.
 
 Each packet-in carries an opcode that gives the reason, such as an expired TTL. Plugins register a handler for
-each opcode that their flows use. Only a copy of the packet is punted, so a flow's remaining actions still
-work if the daemon is not running.
+each opcode.
+
+The daemon receives only a copy. The switch keeps processing the original packet, even if the daemon is down.
 """
 
 from __future__ import annotations
@@ -37,19 +38,20 @@ __all__ = [
 ]
 
 MAGIC = 0x76
-"""The first byte of the userdata in vswitchctl's packet-ins. Flow cookies begin with the same byte."""
+"""The magic byte that starts the userdata of vswitchctl's packet-ins, and also its flow cookies."""
 
 SHARED = bytes([MAGIC, 0])
-"""The userdata prefix of packet-ins that count against a tenant's rate limit.
+"""The userdata prefix of packet-ins that are rate-limited per tenant.
 
-The rest of the userdata is a hash of the tenant's name. These packet-ins carry their opcode in a register
-instead of in the userdata.
+A hash of the tenant's name follows the prefix. The reason for the packet-in is stored separately, in a
+register.
 """
 
 OFPP_CONTROLLER = 0xFFFFFFFD
 """The reserved port number of the controller (OpenFlow 1.4.1 section 7.2.1).
 
-The daemon's replies use this number as in_port, so that they can leave through any port.
+A switch does not send a packet back to its ingress port. The daemon therefore uses this port as the in_port
+of its replies.
 """
 
 
@@ -87,19 +89,19 @@ class Opcode(IntEnum):
     The segment may be a legitimate reply, so the daemon tries to recover the connection.
     """
     ASKED = 9
-    """The packet is a TCP probe that the daemon sent through the ACL tables.
+    """The packet is a TCP probe with which the daemon tests the ACLs.
 
-    If conntrack loses a connection, the daemon uses a probe to check that the ACLs allow the connection
-    before restoring it.
+    Before the daemon restores a lost conntrack entry, it sends a probe to confirm that the connection is
+    allowed.
     """
     RENEWED = 6
-    """The packet belongs to a connection whose conntrack entry was copied from another switch.
+    """The packet matched an incomplete conntrack entry that was copied from another switch.
 
-    Conntrack must see packets in both directions, but has seen only one direction so far. The daemon has to
-    complete the entry.
+    The entry is incomplete until conntrack has seen traffic in both directions. The daemon supplies the
+    missing direction.
     """
     VLAN_PROBE = 32
-    """The packet is another host's reply to a probe that this host sent to test a VLAN."""
+    """The packet is a reply to this host's VLAN connectivity probe."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,15 +172,15 @@ def answers_of(apps: Sequence[App]) -> dict[int, Answer]:
 
 
 def punt(opcode: Opcode) -> Action:
-    """Punt a copy of the packet to the daemon, limited by a meter that all tenants of the bridge share."""
+    """Send a copy of the packet to the daemon, subject to the rate limit of the whole bridge."""
     return controller(bytes([MAGIC, opcode]))
 
 
 def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
     """Return the actions that send a copy of a packet to the daemon, within the tenant's rate limit.
 
-    The actions resubmit the packet to the `punt` table, which applies the limit. They first save the reason
-    (`opcode`) and the current `table` in a register for the daemon to read.
+    The first action saves `opcode` and the table number in a register for the daemon. The second action
+    resubmits the packet to the `punt` table, which applies the rate limit.
     """
     return [load(PUNT_REASON, table.id << 8 | opcode), resubmit(PUNT)]
 
@@ -186,7 +188,7 @@ def tenant_punt(opcode: Opcode, table: Table) -> list[Action]:
 def send_in_share(tenant: str = "", meter: int = 0) -> Action:
     """Return the action that sends a tenant's packets to the daemon, rate-limited by `meter`.
 
-    A hash of the tenant's name in the userdata lets the daemon recognize the tenant on any bridge.
+    Each packet-in carries a hash of the tenant's name, so that the daemon can identify the tenant.
     """
     share = blake2b(tenant.encode(), digest_size=6).digest() if tenant else b""
     return controller(SHARED + share, meter)
@@ -202,9 +204,10 @@ def continue_in(
 ) -> PacketOut:
     """Return a packet-out that sets the given registers and injects a frame into `table`.
 
-    The switch never sends the frame out of `in_port`, which defaults to the controller port. Pass a real port
-    if the frame will cross a patch port and then go through conntrack. Otherwise, Open vSwitch 3.1 drops the
-    frame (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c).
+    The frame appears to arrive on `in_port`, so it cannot leave through that port.
+
+    Open vSwitch 3.1 drops a frame from the controller port if it crosses a patch port and then enters
+    conntrack (xlate_lookup_ofproto_ in ofproto-dpif-xlate.c). For such a frame, set `in_port` to a real port.
     """
     loads = (load(bits, value) for bits, value in registers.items())
     return PacketOut(data, encoded(*loads, resubmit(table)), in_port)

@@ -1,6 +1,6 @@
-"""The names of all register bits that the pipeline uses.
+"""Define names for the OpenFlow register bits that the pipeline uses.
 
-All registers are 0 when a packet enters the pipeline, so 0 always means "not decided yet".
+All registers are 0 when a packet enters the pipeline, so 0 always means "not set yet".
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Bits:
 
 
 NETWORK = Bits(REG[0], 0, 16, "network")
-"""The number (tag) of the packet's network. Links between bridges use this number as the VLAN ID."""
+"""The ID of the packet's virtual network. It is also the VLAN ID on links between bridges."""
 
 OUT_PORT = Bits(REG[1], 0, 32, "out_port")
 """The OpenFlow port through which the packet will leave the bridge."""
@@ -68,9 +68,9 @@ LEARN = Bits(REG[2], 0, 1, "learn")
 """This bit is set if the switch may learn the packet's source MAC address on the ingress port."""
 
 NO_FLOOD = Bits(REG[2], 1, 1, "no_flood")
-"""This bit is set if flooding the packet could cause a loop.
+"""This bit prevents the packet from being flooded, to avoid a loop.
 
-That is the case if the packet arrived on a link that is not part of the broadcast tree.
+The bit is set if the packet arrived on a link outside the network's spanning tree.
 """
 
 FLOOD_PART = Bits(REG[2], 8, 8, "flood_part")
@@ -80,9 +80,9 @@ Flooding is split into batches if a network has too many ports for one OpenFlow 
 """
 
 MESH = Bits(REG[2], 16, 8, "mesh")
-"""The ID of the overlay (tunnel mesh) that the packet arrived from, or 0 if it was not tunnelled.
+"""The ID of the tunnel mesh that the packet arrived from, or 0 if it did not come from a tunnel.
 
-The reserved value 0xFF marks traffic to and from a network's DHCP and DNS service.
+The special value 0xFF means that the packet comes from or goes to the built-in DHCP and DNS service.
 """
 
 ZONE = Bits(REG[3], 0, 16, "zone")
@@ -92,7 +92,7 @@ DENIED = Bits(REG[3], 16, 1, "denied")
 """This bit is set if an ACL rule denies the packet, or if no rule allows the packet."""
 
 ACL_SET = Bits(REG[4], 0, 32, "acl_set")
-"""The ID of the set of ACLs to check the packet against. The ingress or output port selects the set."""
+"""The ID of the set of ACLs that is attached to the packet's ingress or output port."""
 
 ROUTER = Bits(REG[7], 0, 32, "router")
 """The number of the router that handles the packet."""
@@ -104,18 +104,18 @@ An IPv4 address uses only the first register.
 """
 
 NEXT_HOP_WORDS = tuple(Bits(REG[8 + number], 0, 32, f"next_hop{number}") for number in range(4))
-"""The four registers that hold the IP address of the next hop or virtual IP during a MAC lookup.
+"""These four registers hold the IP address whose MAC address is being looked up.
 
-The most significant word comes first. An IPv4 address uses only the first register.
+The most significant 32 bits come first. An IPv4 address uses only the first register.
 """
 
 NEXT_HOP_MAC = Bits(REG[2], 2, 2, "next_hop_mac")
-"""The state of the next hop's MAC address: 0 is unknown, 1 is stale, and 2 is recently learned."""
+"""Whether the next hop's MAC address is unknown (0), stale (1) or recently learned (2)."""
 
 ARP_LEARNED = Bits(REG[2], 4, 1, "arp_learned")
-"""This bit is set once the `gateway` table has learned the sender's address from an ARP packet.
+"""This bit is set after the switch has learned the sender's address from an ARP packet.
 
-The packet then passes through the table again, and the bit prevents learning the address twice.
+An ARP packet passes through the `gateway` table twice. The bit makes the second pass skip the learning.
 """
 
 SCRATCH = Bits(METADATA, 0, 48, "scratch")
@@ -125,27 +125,29 @@ REJECTED = Bits(REG[5], 0, 1, "rejected")
 """This bit is set if an ACL rule rejects the packet. The sender then gets a TCP reset or an ICMP error."""
 
 FLOODED = Bits(REG[5], 1, 1, "flooded")
-"""This bit marks a flooded copy of a packet. The copy may go to a port that it is not addressed to."""
+"""This bit is set if the packet is being flooded, so the output port may not be its destination."""
 
 TOO_LARGE = Bits(REG[5], 2, 1, "too_large")
 """This bit is set if the packet exceeds the MTU of the network that it is routed to."""
 
 REMEMBERED = Bits(REG[5], 3, 2, "remembered")
-"""These bits show whether conntrack knows the packet's connection in the sending port's zone.
+"""These bits show whether the packet has a conntrack entry in the zone of its ingress port.
 
-0 means that there is no conntrack entry. 1 means that this packet created the entry. 2 means that an earlier
-packet created it.
+The value is 0 for no entry, 1 for a newly created entry, and 2 for an existing entry.
 """
 
 ASKING = Bits(REG[5], 5, 1, "asking")
-"""This bit marks a TCP probe that the daemon sent.
+"""This bit marks a TCP probe with which the daemon tests the ACLs.
 
-If conntrack loses a connection, the daemon sends a probe to check whether the ACLs allow that connection.
+Before the daemon restores a lost conntrack entry, it sends a probe to confirm that the connection is allowed.
 """
 
 NAT_OUT_REPEATED = Bits(REG[5], 6, 1, "nat_out_repeated")
 NAT_IN_REPEATED = Bits(REG[5], 7, 1, "nat_in_repeated")
-"""These bits record that the packet has made a second conntrack pass after outbound or inbound NAT."""
+"""These bits are set when a packet goes through conntrack a second time after NAT.
+
+One bit is for outbound NAT, and the other is for inbound NAT.
+"""
 
 NEXT_MTU = Bits(REG[5], 16, 16, "next_mtu")
 """The MTU of the network that the packet is routed to."""
@@ -157,12 +159,12 @@ The high byte is the OpenFlow table number, and the low byte is the reason code.
 """
 
 ROUTED_FROM = Bits(REG[6], 16, 16, "routed_from")
-"""The ID of the network that the packet was in before routing, or 0 if this bridge did not route it."""
+"""The ID of a routed packet's source network, or 0 if this bridge did not route the packet."""
 
 PUNT_RULE = Bits(METADATA, 0, 64, SCRATCH.name)
-"""The field that holds an ACL rule's flow cookie when a packet is sent to the daemon for logging.
+"""The cookie of the ACL rule that sent a packet to the daemon for logging.
 
-This field overlaps `SCRATCH`, because both are stored in the OpenFlow metadata field.
+The cookie is stored in the OpenFlow metadata field, so it overwrites `SCRATCH`.
 """
 
 REGISTERS: dict[str, Bits] = {

@@ -1,4 +1,4 @@
-"""The stages of the pipeline, into which an app can insert tables (docs/design/pipeline.md)."""
+"""Define the OpenFlow pipeline stages, to which plugins can add tables (docs/design/pipeline.md)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The built-in OpenFlow tables, in pipeline order.
 
-Each table declares what its flows may match and set, and to which tables they may send packets. `matches` and
-`sets` contain the names of fields and register bits. `sets` also lists the allowed actions, such as 'output'
-and 'learn:<table>'. The encoder refuses a flow that uses anything else.
+Each table declares what its flows may do, and the encoder rejects anything else. `matches` lists the fields
+that flows may match. `sets` lists the writable fields and the allowed actions, such as 'output' or
+'learn:<table>'. `next` lists the tables that flows may jump to.
 """
 
 from __future__ import annotations
@@ -104,10 +104,10 @@ class Table:
 
 
 NEXT = Table(-1, "next")
-"""A placeholder for `goto` that means "continue with the rest of the pipeline".
+"""A `goto` target that means "continue with the rest of the pipeline".
 
-In a built-in table, it leads to the next pipeline stage. In a table that a plugin added, it leads to the next
-table of the same stage.
+From a built-in table, the packet goes to the next stage. From a plugin's table, the packet goes to the next
+table in the current stage.
 """
 
 
@@ -683,7 +683,7 @@ BY_ID: dict[int, Table] = {table.id: table for table in TABLES}
 LEARNED_IDS: frozenset[int] = frozenset(table.id for table in TABLES if table.learned)
 
 RULE_TABLES = frozenset({ACL_FROM.id, ACL_TO.id})
-"""The tables whose flow counters provide the hit counts of ACL rules.
+"""The hit counts of ACL rules are read from the flow counters of these tables.
 
-In a conjunctive match, only the flow that applies the verdict counts packets.
+If a rule uses a conjunctive match, only its conj_id flow counts packets.
 """

@@ -18,7 +18,7 @@ _TAG = re.compile(r"set_field:(\d+)(?:/\w+)?->vlan_vid$")
 _TUNNEL_ID = re.compile(r"set_field:(0x[0-9a-f]+|\d+)->tun_id$")
 _FORK = re.compile(r"forked pipeline will be resumed at table (\d+)")
 _SECTION = re.compile(r"\n={20,}\n((?:(?!={20,}\n)[^\n]*\n)+)={20,}\n")
-"""A pattern for a section heading in a trace. The heading spans several lines if NAT is simulated."""
+"""A pattern for a section heading in `ofproto/trace` output. With NAT, a heading has several lines."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
 _LENGTH_CHECK = re.compile(r"check_pkt_larger\((\d+)\)->")
 _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
@@ -106,10 +106,10 @@ class Traced:
 
 @dataclass
 class _BridgeState:
-    """The parser's state for one bridge's section of the `ofproto/trace` output.
+    """The state of the parser while it reads one bridge's section of `ofproto/trace` output.
 
-    Crossing a patch port starts a nested section. `step` is the index of the last matched flow. `bodies` maps
-    the indentation of an action line to the flow that the action belongs to.
+    Sections are nested if the packet crosses a patch port. `step` is the index of the last matched flow.
+    `bodies` records which flow owns the actions at each indentation level.
     """
 
     bridge: str
@@ -160,11 +160,10 @@ class _TraceParser:
         return self.punt_column is not None
 
     def _is_in_oversized_branch(self, line: str, text: str, indent: int) -> bool:
-        """Check whether a trace line describes what would happen if the packet were too large.
+        """Check whether a line of `ofproto/trace` output applies only to an oversized packet.
 
-        After check_pkt_larger, Open vSwitch prints both branches. The "too large" branch comes first, at the
-        indentation of the flow's actions. The normal branch follows, and starts by repeating the flow's
-        remaining actions.
+        After a check_pkt_larger action, Open vSwitch prints both possible outcomes. The outcome for an
+        oversized packet comes first, and ends when the indentation decreases.
         """
         if length_check := _LENGTH_CHECK.match(text):
             self.measures, self.long = (indent, int(length_check[1])), False
@@ -205,7 +204,7 @@ class _TraceParser:
 
     def _action(self, text: str, indent: int) -> None:
         level = self.levels[-1]
-        # A detail line begins with "->", and is indented one column further than its action.
+        # Lines that start with "->" have one extra space of indentation, so subtract it.
         indent -= text.startswith("->")
         if level.fresh:
             level.bodies[indent], level.fresh = level.step, False
@@ -223,7 +222,7 @@ class _TraceParser:
         elif text == "pop_vlan":
             level.vid = None
         executed = self.actions[step] if step >= 0 else []
-        # Skip a `drop` line that follows a ct action. It means only that ct generated no datapath action.
+        # Ignore a `drop` line directly after a ct action, because the packet is not really dropped.
         if not text.startswith("->") and not (text == "drop" and executed and executed[-1].startswith("ct(")):
             executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
 
@@ -243,7 +242,7 @@ def parse_trace(text: str) -> Traced:
     for line in first.split("\nFinal flow:")[0].split("\n"):
         reader.line(line)
     final = _text_after("Final flow: ", first) or "unchanged"
-    # Pair each ct action with its "recirc" section. Open vSwitch prints both in the same order.
+    # Open vSwitch prints one "recirc" section per recirculating ct action, so pair them in order.
     branches = [
         _text_after("Flow: ", branch) or flow
         for head, branch in zip(rest[::2], rest[1::2], strict=False)

@@ -9,7 +9,7 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import CT_FROM, CT_TO, NAT_IN, NAT_OUT
 
 ZoneUse = tuple[int, int]
-"""A conntrack zone number, paired with the flow cookie that identifies its interface or router."""
+"""A pair of a conntrack zone number and the cookie of the interface or router that owns the zone."""
 
 _TABLES = frozenset({CT_FROM.id, CT_TO.id, NAT_IN.id, NAT_OUT.id})
 
@@ -49,7 +49,7 @@ def zone_uses(flows: FlowTable) -> set[ZoneUse]:
 
 
 def block_zones(flows: FlowTable, zones: set[int]) -> FlowTable:
-    """Return a copy of `flows` in which every flow that selects one of the conntrack `zones` is a drop."""
+    """Return a copy of `flows` that drops packets instead of assigning them to these conntrack zones."""
     return {
         key: value[:_INSTRUCTIONS_OFFSET] if (use := zone_use(key, value)) and use[0] in zones else value
         for key, value in flows.items()

@@ -88,7 +88,8 @@ CA_DAYS = 3650
 HOST_CERTIFICATE_DAYS = 397
 """By default, a host certificate is valid for this many days.
 
-The value follows the limit for browsers (CA/Browser Forum, Baseline Requirements 6.3.2).
+The value is based on the maximum lifetime that browsers accept (CA/Browser Forum, Baseline Requirements
+6.3.2).
 """
 
 MAX_CLOCK_SKEW = timedelta(hours=1)
@@ -113,11 +114,10 @@ class IssuedCertificate(NamedTuple):
     expires: datetime
 
     def files(self) -> dict[str, bytes]:
-        """Return the name and content of each file, in the order in which to write the files.
+        """Return the name and content of each file, in the order in which they must be written.
 
-        The key comes last, because ovsdb-server reloads the certificate only when the key changes. If the
-        server read the new key before the new certificate was written, it would use the old certificate until
-        a restart.
+        The key must be written last, because ovsdb-server reloads the certificate only when the key changes.
+        Otherwise, the server could keep the old certificate until its next restart.
         """
         return {"ca.crt": self.ca, "host.crt": self.certificate, "host.key": self.key}
 
@@ -242,13 +242,13 @@ def common_name(certificate: x509.Certificate) -> str:
 
 
 def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certificate, Key]:
-    """Load the CA certificate and the CA key. Raises UserError.
+    """Load the CA certificate and the CA key, or raise UserError.
 
-    `names` lists the names for the new certificate, starting with the host name. The names are used only in
-    error messages.
+    `names` holds the host name and the other names to certify. They are used only to suggest a command in the
+    error message.
     """
     remedy = "issue the certificate on the host where the CA was created, or create a CA: vswitchctl pki init"
-    # If the CA certificate exists, a missing CA key is on another host, so refer the user to that host.
+    # If this host has only the CA certificate, tell the user to go to the host that has the CA key.
     if directory.ca.exists():
         host, flags = names[0], address_options(names[0], names)
         remedy = (

@@ -33,8 +33,7 @@ _NO_DIGEST = "0" * 64
 class TokenStore(Protocol):
     """The storage interface for API tokens.
 
-    The method `tokens` never blocks. Its result includes a change as soon as `add_token` or `remove_token`
-    has returned.
+    Reading the tokens never blocks. Changes are visible as soon as `add_token` or `remove_token` returns.
     """
 
     def tokens(self) -> access.Tokens: ...

@@ -16,10 +16,10 @@ Octets = bytes
 
 
 class FlowView(OnHost):
-    """An OpenFlow flow. The reply contains every field, unless the request selects some fields.
+    """An OpenFlow flow, as the API returns it.
 
-    `match` and `actions` use the syntax of ovs-ofctl(8). `words` describes the same flow with names instead
-    of numbers.
+    `match` and `actions` use the syntax of ovs-ofctl(8). `words` describes the flow in plain English. By
+    default, the API returns all fields.
     """
 
     bridge: str = ""

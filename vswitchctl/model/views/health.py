@@ -173,25 +173,25 @@ def is_switch_stopped(views: Iterable[HealthView]) -> bool:
 
 
 def host_cause(host: str) -> str:
-    """Return the root cause ID that groups all faults caused by an unreachable host."""
+    """Return the ID of the root cause "this host is unreachable"."""
     return f"host:{host}"
 
 
 def switch_cause(host: str) -> str:
-    """Return the root cause ID that groups all faults caused by a host's stopped Open vSwitch."""
+    """Return the ID of the root cause "Open vSwitch is down on this host"."""
     return f"switch:{host}"
 
 
 def libvirt_cause(host: str) -> str:
-    """Return the root cause ID that groups all faults caused by a host's stopped libvirt daemon."""
+    """Return the ID of the root cause "libvirt is down on this host"."""
     return f"libvirt:{host}"
 
 
 def uplink_cause(host: str, topology: str, entity: str) -> str:
-    """Return the root cause ID that groups all faults caused by a failed uplink or bond."""
+    """Return the ID of the root cause "this uplink or bond has failed"."""
     return f"uplink:{host}:{topology}/{entity}"
 
 
 def vlan_cause(topology: str, network: str) -> str:
-    """Return the root cause ID that groups all faults caused by a VLAN missing from a physical LAN."""
+    """Return the ID of the root cause "the physical LAN does not carry this network's VLAN"."""
     return f"vlan:{topology}/{network}"

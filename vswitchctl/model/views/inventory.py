@@ -58,9 +58,9 @@ class PartView(OnHost):
 
 
 class HostView(View):
-    """A host that is registered in the intent database.
+    """A host that is registered in the cluster's configuration database.
 
-    While the host's daemon does not reply, the fields that only the daemon knows are empty.
+    Some fields come from the host's daemon. They are empty while that daemon is unreachable.
     """
 
     name: str

@@ -51,8 +51,8 @@ class Outcome(StrEnum):
 class StepView(View):
     """A completed step of a live migration.
 
-    Times are based on the destination host's clock. Both hosts see the moment when the VM switches hosts, so
-    the source host reports its own steps relative to that moment.
+    All times use the destination host's clock. The source host's times are converted to that clock, using the
+    moment at which the VM switched hosts as a common reference.
     """
 
     phase: Phase
@@ -93,7 +93,7 @@ class Departure(NamedTuple):
 
 
 class MigrationView(View):
-    """The destination host's record of how a live migration moved a VM's network connections.
+    """The record of one live migration, as seen by the destination host.
 
     A migration is recorded even if another tool, such as virsh, started it.
     """
@@ -151,9 +151,10 @@ class MigrationView(View):
 
     @property
     def took_ms(self) -> int:
-        """Return the milliseconds from the migration's start until the VM ran on the destination host.
+        """Return the duration of the migration in milliseconds.
 
-        If the VM has not run there, count up to the last completed migration step.
+        The duration ends when the VM runs on the destination host. For an incomplete migration, it ends at
+        the last completed step.
         """
         running = self.at(Step.RUNNING)
         return max((step.at_ms for step in self.steps), default=0) if running is None else running
@@ -161,7 +162,8 @@ class MigrationView(View):
     def phases(self) -> Mapping[Phase, int]:
         """Return the duration of each migration phase in milliseconds.
 
-        Each phase begins when the previous phase ends. The prepare phase ends at the switch-over.
+        Each phase begins when the previous phase ends. The `prepare` phase lasts until the VM switches to the
+        destination host.
         """
         end_times = {step.phase: step.at_ms for step in sorted(self.steps, key=lambda step: step.at_ms)}
         end_times[Phase.PREPARE] = self.at(Step.HANDED_OVER) or end_times.get(Phase.PREPARE, 0)
@@ -178,7 +180,7 @@ class MigrationView(View):
             aborted = f"a user aborted the migration before the switch-over from host {self.from_host}"
             return self.model_copy(update={"reason": aborted} if self.outcome is Outcome.FAILED else {})
         handover_ms = self.at(Step.HANDED_OVER) or 0
-        # Avoid a negative time if the VM was paused before the destination host noticed the migration.
+        # Clamp the time to 0, because the VM may have been paused before this migration record began.
         paused_at_ms = max(0, handover_ms - source.still)
         times = {Step.STOOD_STILL: paused_at_ms, Step.SOURCE_CLEARED: handover_ms + source.cleared}
         source_steps = (

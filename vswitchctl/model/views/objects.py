@@ -78,9 +78,9 @@ class InterfaceView(DeclaredView):
 
 
 class PortGroupView(DeclaredView):
-    """A port group, which holds the settings for VMs that are attached to a network through libvirt.
+    """A named set of port settings for VMs that join a network through libvirt.
 
-    The name of a port group is 'network/group'.
+    The name has the form 'network/group'.
     """
 
     tenant: str
@@ -190,7 +190,7 @@ HolderKind = Literal["vm", "namespace", "gateway", "dhcp", "nat", "next-hop", "a
 
 
 class AddressView(View):
-    """An IP address or a range of addresses, and the object that uses the address or range."""
+    """An allocated IP address or address range, with its owner, such as a VM or a gateway."""
 
     owner = "{entity}"
 

@@ -25,9 +25,10 @@ class HostProgress(View):
 
 
 class OperationView(View):
-    """An operation: an apply, a rollback or a destroy.
+    """The progress of an operation that applies, rolls back or destroys a topology.
 
-    `done` and `total` count changes. `total` can grow while the daemon is still computing the plan.
+    `done` is the number of completed changes, and `total` is the number of planned changes. `total` can grow
+    while planning is still in progress.
     """
 
     id: str

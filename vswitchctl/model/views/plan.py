@@ -128,9 +128,9 @@ class NameUse(View):
 
 
 class UnmatchedName(View):
-    """A topology's reference to a VM (`NETWORK/DOMAIN`) that is not on the network yet.
+    """A VM name in the topology file (`NETWORK/DOMAIN`) that currently matches no VM.
 
-    The reference takes effect when a VM with that name is attached to the network.
+    The settings for this name take effect when a matching VM is attached to the network.
     """
 
     name: str = Field(description="The VM reference that does not match any existing VM, such as 'web/web1'.")
@@ -192,9 +192,9 @@ class ChangeView(View):
 
 
 class FlowCount(View):
-    """The number of flows that are added, changed and removed on a bridge.
+    """The number of flows that a plan adds, changes and removes on a bridge.
 
-    The list `changes` contains the individual flows only if the request asks for flows.
+    On request, the plan also lists the individual flows in its `changes` field.
     """
 
     host: str = ""
@@ -288,8 +288,8 @@ class OutsideView(View):
 class ImpactView(View):
     """The effect that a topology change would have on connectivity and on the number of flows.
 
-    `gained`, `lost` and `ending` count endpoint pairs once per traffic class. For example, a pair that loses
-    two classes of traffic adds 2 to `lost`.
+    The fields `gained`, `lost` and `ending` count each type of traffic separately. For example, if one
+    endpoint loses both SSH and ping access to another, `lost` increases by 2.
     """
 
     gained: int
@@ -326,10 +326,10 @@ class ImpactView(View):
         return self.model_copy(update={"bridges": bridges})
 
     def beside(self, *others: ImpactView) -> Self:
-        """Merge this host's impact report with the reports of other hosts, and return the result.
+        """Merge the reports of several hosts about the impact of a topology change.
 
-        Only flow counts and affected ports are merged. Each report already lists the connectivity changes of
-        the whole topology.
+        The flow counts and affected ports of all hosts are combined. The connectivity changes need no
+        merging, because they are the same in every report.
         """
         views: tuple[ImpactView, ...] = (self, *others)
         return self.model_copy(
@@ -403,8 +403,8 @@ class PlanView(View):
     def empty(self) -> bool:
         """Check whether applying the plan would leave the network unchanged.
 
-        Edits to descriptions are ignored. The plan for a new topology is empty if all its devices and flows
-        already exist.
+        Editing a description does not count as a change. Neither does adding a topology whose devices and
+        flows all exist already.
         """
         declared = self.declared.changes if self.declared is not None and self.generation else ()
         return not self.changes and not self.flows and all(change.cosmetic for change in declared)

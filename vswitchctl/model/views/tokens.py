@@ -35,7 +35,7 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TenantName:
-    """A tenant's name and topology. Without a topology, it refers to all tenants with that name."""
+    """A reference to a tenant by name. If `topology` is None, the name matches in every topology."""
 
     name: str
     topology: str | None = None

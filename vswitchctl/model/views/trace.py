@@ -308,10 +308,10 @@ class LiveQuery(View):
 
 
 class DroppedPacket(View):
-    """A dropped packet that represents a group of similar dropped packets.
+    """One example from a group of similar dropped packets.
 
-    The headers come from the first packet of the group. The other packets may differ in header fields that
-    the switch did not examine.
+    The example is the group's first packet. All packets in the group have the same values in the header
+    fields that the switch examined.
     """
 
     time: datetime

@@ -175,7 +175,7 @@ class IsolationView(View):
 
 
 class ProtectionView(OnHost):
-    """The result of checking that a device or service gives endpoints no unwanted access to the host.
+    """The result of checking that VMs and namespaces cannot reach the host through a device or service.
 
     The check covers safeguards outside OpenFlow, such as the host's packet filters.
     """
@@ -237,10 +237,10 @@ class AssumptionView(View):
 
 
 class ProofView(View):
-    """Statistics on how many of the possible test cases `vswitchctl verify` traced.
+    """The test coverage of a `vswitchctl verify` run.
 
-    A test case is one class of traffic between two endpoints. The field `of` counts all cases, and the field
-    `asked` counts the traced cases.
+    A test case is one class of traffic between two endpoints. The field `asked` is the number of tested
+    cases, and the field `of` is the number of possible cases.
     """
 
     asked: int

@@ -71,9 +71,9 @@ class VmView(OnHost):
 
 
 class LibvirtNetworkView(OnHost):
-    """A libvirt network, or a Linux bridge that neither libvirt nor a topology created.
+    """A libvirt network or an unmanaged Linux bridge.
 
-    For such a Linux bridge, `uri` is empty.
+    A bridge is unmanaged if neither libvirt nor vswitchctl created it. In that case, `uri` is empty.
     """
 
     name: str
@@ -108,11 +108,11 @@ class NicRequest(RequestBody):
 
 
 Belonging = Literal["tpm", "nvram", "disks", "devices", "secrets", "checkpoints"]
-"""The kinds of resources that a VM can lose in a migration, because they are local to a host."""
+"""The kinds of host-local resources, such as disks, that a migration may leave behind."""
 
 
 class MigrationWay(RequestBody):
-    """The options of a live migration: how memory is transferred, and which resources the VM may lose."""
+    """The options of a live migration, such as whether to encrypt the memory transfer."""
 
     tunnelled: bool = Field(
         False,
