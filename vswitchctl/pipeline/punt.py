@@ -97,8 +97,8 @@ class Opcode(IntEnum):
     RENEWED = 6
     """The packet matched an incomplete conntrack entry that was copied from another switch.
 
-    The entry is incomplete until conntrack has seen traffic in both directions. The daemon supplies the
-    missing direction.
+    The entry is incomplete until conntrack has seen traffic in both directions. The daemon therefore
+    simulates one ACK from each side.
     """
     VLAN_PROBE = 32
     """The packet is a reply to this host's VLAN connectivity probe."""
