@@ -33,7 +33,7 @@ def print_stages(view: TraceView) -> None:
 
     The stages of the reply packet are listed only if the reply does not arrive.
     """
-    # Older releases of the daemon report only OpenFlow flows, not the packet's processing stages.
+    # Print the OpenFlow flows if the daemon is too old to report stages such as ACL and NAT.
     if not view.forth.stages:
         print_flows(view)
         return

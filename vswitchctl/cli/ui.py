@@ -151,7 +151,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
         raise Conflict(
             f"port {port} on the loopback address is already in use", "choose another port with --port"
         ) from error
-    listener.listen()  # Listen now, because the browser may connect before the server has started.
+    listener.listen()  # Listen early, so that the browser's first connection is not refused.
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     if open_browser and os.geteuid() and os.environ.get("DISPLAY", os.environ.get("WAYLAND_DISPLAY")):

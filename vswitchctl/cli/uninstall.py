@@ -44,7 +44,7 @@ def warn_about_cluster(settings: Settings) -> None:
 
 
 def warn_about_addresses(_: Settings) -> None:
-    """Warn about host addresses that were moved to an Open vSwitch port and still depend on the switch."""
+    """Warn the user if any of the host's IP addresses work only while Open vSwitch is running."""
     for device in moved_devices():
         warning_line(
             f"this host's addresses were moved from {device} to {host_port(device)}, so they work "
@@ -67,8 +67,8 @@ def leave_cluster(settings: Settings) -> None:
         if Departure(settings).leave():
             print_lines(["This host has left the database cluster."])
     except VswitchctlError as error:
-        # Only warn here, because the package's postrm script explains how to leave the cluster manually.
-        # The postrm script can print its advice even if Python is no longer installed.
+        # A warning is enough: Debian's postrm script later explains how to leave the cluster manually.
+        # The instructions are in the postrm script because Python may already be uninstalled.
         warning_line(f"cannot leave the database cluster: {error.message}")
 
 
@@ -83,16 +83,16 @@ def delete_networks(settings: Settings) -> None:
 def return_addresses(settings: Settings) -> None:
     """Move the host's IP addresses back to their NICs before Open vSwitch is uninstalled.
 
-    Addresses on an Open vSwitch port would stop working. To move them, this step deletes the virtual
-    networks.
+    The addresses would otherwise stop working. This function deletes the virtual networks, which also moves
+    the addresses back.
     """
     if devices := moved_devices():
         warning_line(
             "Open vSwitch is being removed too, so vswitchctl deletes its devices and moves this host's "
             f"addresses back to {', '.join(devices)}. The topologies remain in the database."
         )
-        # Preserve the record of which NICs the host shares with Open vSwitch.
-        # The host's network configuration may still need an internal port for each shared NIC at boot.
+        # Save the list of NICs that the host shares with Open vSwitch, and restore it after the cleanup.
+        # At the next boot, the host's network configuration may still expect Open vSwitch ports.
         records = BootRecords(settings.state_dir, settings.run_dir).shared
         shared_nics = records.read()
         try:

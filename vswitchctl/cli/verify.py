@@ -120,9 +120,9 @@ def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
 
 
 def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
-    """Return an error message for each unmanaged port mirror that uses a port of the topology.
+    """Return an error message for each port mirror that another program set up on the topology.
 
-    A packet trace shows only a mirror's output port, so the details come from `vswitchctl doctor`.
+    The messages come from `vswitchctl doctor`, because a packet trace shows only the mirror's output port.
     """
     from vswitchctl.model.views.doctor import FindingView
 
@@ -140,8 +140,8 @@ def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest)
 
     topology = client.topology(view.topology).document
     matrix = ExpectedMatrix(topology)
-    # If --from or --to names a VM, select no endpoints, because VMs cannot be probed.
-    # The CLI cannot look up a VM name such as web/vm1 without the daemon.
+    # Probes do not support VMs, so probe nothing if --from or --to names a VM.
+    # Only the daemon can resolve a VM name such as web/vm1, so do not try to resolve it here.
     sources, targets = (
         [] if parse_reference(text or "") else select_endpoints(matrix, text)
         for text in (request.source, request.to)

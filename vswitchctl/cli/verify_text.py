@@ -141,19 +141,19 @@ def _cell_symbol(
 
 
 def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
-    """Select the traffic types (such as ICMP or TCP 80) to report for one source and destination.
+    """Choose which traffic types, such as ICMP or TCP 80, to show for a pair of endpoints.
 
-    Non-IP traffic is selected only if no IP packet can be traced. The result holds indexes into
-    `view.traffic`.
+    IP traffic is chosen if it can be traced. Otherwise, non-IP traffic is chosen. The result is a list of
+    indexes into `view.traffic`.
     """
     traceable = [index for index, why in enumerate(cell.why) if why != ADDRESS]
     return [index for index in traceable if view.traffic[index].version] or traceable
 
 
 def _blocked_traffic_lines(view: VerifyView) -> Iterator[str]:
-    """Yield lines that explain the blocked traffic in the reachability matrix.
+    """Yield lines that explain why traffic between two endpoints is blocked.
 
-    A source and destination are listed if their traffic is partly blocked, or if ACL rules block all of it.
+    If two endpoints cannot communicate at all, they are listed only if an ACL is a cause.
     """
     for cell in view.cells:
         numbers = _relevant_traffic(view, cell)
@@ -285,7 +285,7 @@ def isolation_line(one: IsolationView) -> str:
 
 
 def protections_line(protections: ProtectionsView) -> str:
-    """Return a line that counts the host devices and services that are protected from tenant traffic."""
+    """Return a line such as 'host protection: 3 of 4 devices and services are protected'."""
     good = protections.checked - len(protections.failed)
     return f"host protection: {good} of {protections.checked} devices and services are protected"
 

@@ -87,7 +87,7 @@ def _read_health(client: Client) -> NicHealth:
 
     try:
         parts = client.list("/health", HealthView, kind="vm-interface")
-    except NotFound:  # A daemon of an older release does not report health.
+    except NotFound:  # Show no health data if the daemon is too old to have the /health route.
         return {}
     return {(part.host, part.topology, part.entity): part for part in parts}
 

@@ -61,7 +61,7 @@ class Reply:
 
 
 class HttpResponse(Protocol):
-    """An HTTP response from either httpx or the CLI's own HTTP client (`cli/common/http_connection.py`)."""
+    """The attributes that an HTTP response must have, whichever HTTP client returned it."""
 
     @property
     def status_code(self) -> int: ...
@@ -90,7 +90,7 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
         return InvalidTopology(tuple(_parse_finding(item) for item in problem.findings))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
-    # For an unknown API route, older daemons return HTTP 404 without an error type.
+    # Treat every HTTP 404 as NotFound, because older daemons may omit the error type.
     if problem.status == 404:
         return NotFound(message, problem.remedy)
     return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)

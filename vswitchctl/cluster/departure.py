@@ -51,7 +51,7 @@ class Departure:
         try:
             with lock_directory(self._settings.run_dir):
                 self._server.start()
-            # Wait for a Raft leader. Ignore a timeout, because leave() below reports the cause.
+            # Wait until Raft has elected a leader. If the wait times out, `leave` reports the error.
             self._server.wait(LEAVE_SECONDS, "==", {"connected": True})
             Cluster(self._settings).leave()
         finally:

@@ -74,8 +74,7 @@ def find_local_faults(cluster: ClusterView) -> Iterator[Fault]:
 def faults(cluster: ClusterView) -> Iterator[Fault]:
     """Yield all faults of the database cluster.
 
-    A cluster of only two servers gets a warning, because it cannot survive the loss of either server. A
-    standalone database does not get that warning.
+    A cluster of exactly two servers gets a warning, because it loses its quorum if either server fails.
     """
     yield from find_local_faults(cluster)
     if not cluster.writable:

@@ -1,7 +1,7 @@
-"""Check whether the daemon of another host is running, and whether it works.
+"""Check whether the daemon of another host is running, and whether it is healthy.
 
-A daemon that replies with an error is running, but it does not work. A failover must not wait for that
-daemon. However, the daemon's host must not be removed from the database.
+A daemon that replies with an error is running but unhealthy. A failover must not wait for an unhealthy
+daemon. A host must stay in the database as long as its daemon is running.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ def is_daemon_working(peers: Peers, host: str) -> bool:
 
 
 def is_daemon_running(peers: Peers, host: str, timeout: float) -> bool:
-    """Check whether a host's daemon replies. A reply with a temporary error counts too.
+    """Check whether a host's daemon is running by sending it a status request.
 
-    Permanent errors, such as NotFound, are raised to the caller.
+    Return True even if the daemon replies with a temporary error. If it replies with a permanent error, such
+    as NotFound, raise that error.
     """
     try:
         peers.ask(host, PeerRequest(STATUS_PATH, seconds=timeout))

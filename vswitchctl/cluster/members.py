@@ -116,8 +116,9 @@ class Cluster:
     def missing_topologies(self, remotes: Sequence[str]) -> tuple[str, ...]:
         """Return the names of the topologies that exist on this host but not in a remote cluster.
 
-        `remotes` lists the cluster's database servers. The query needs an OVSDB relay, and relays run only on
-        hosts with TLS. Without TLS, the result is therefore empty. May raise Unreachable or UserError.
+        `remotes` lists the cluster's database servers. The cluster can be queried only through an OVSDB
+        relay, which requires TLS. If no server uses TLS, the result is empty. May raise Unreachable or
+        UserError.
         """
         relays = [
             str(address._replace(port=self._settings.intent_port))
@@ -158,8 +159,8 @@ class Cluster:
             self._check_majority("this host")
             self._server.command("cluster/leave", DATABASE)
             if not self._server.wait(LEAVE_SECONDS, "=="):
-                # The request to leave the cluster timed out, so restart the database server to cancel it.
-                # A pending request would remove this host from the cluster as soon as the quorum returns.
+                # Leaving the cluster timed out, so restart the database server to cancel the attempt.
+                # Without a restart, this host would leave unexpectedly once the cluster has a quorum again.
                 self._server.down()
                 self._server.up()
                 raise _removal_timeout_error("this host")
@@ -212,7 +213,7 @@ class Cluster:
             self._check_log()
             raise
         text = server["schema"]
-        # While ovsdb-server is joining a cluster, it reports its schema as an empty set, not as a string.
+        # Use an empty schema if ovsdb-server is still joining a cluster and has no schema yet.
         schema = json.loads(text) if isinstance(text, str) else {}
         common = {
             "writable": server["connected"],
@@ -323,9 +324,9 @@ class Cluster:
         return saved_file
 
     def _undo(self, kept: Path, ran: bool) -> None:
-        """Roll back a failed replacement of the database file by restoring the backup `kept`.
+        """Restore the old database file after an attempt to replace it has failed.
 
-        Do nothing if this host has already joined the cluster with the new file.
+        `kept` is the path of the backup. Do nothing if this host has already joined the cluster.
         """
         if self._server.daemon.pid is not None:
             if parse_status(self._server.command("cluster/status", DATABASE)).state != JOINING:
@@ -387,7 +388,7 @@ class Cluster:
             index = self._server.says("index")
             if member.id not in {listed_member.id for listed_member in self.status().members}:
                 return
-            with contextlib.suppress(UserError):  # Removing a server fails while Raft has no leader.
+            with contextlib.suppress(UserError):  # Retry if the removal fails during a Raft election.
                 self._server.command("cluster/kick", DATABASE, member.id)
             if time.monotonic() > deadline:
                 raise _removal_timeout_error(member.address)

@@ -1,4 +1,4 @@
-"""Check this host's database server periodically for damage that other hosts cannot detect."""
+"""Check the local database server periodically for faults such as a full disk or a damaged log."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ class LocalMemberMonitor(Worker):
 
     def _check(self) -> tuple[tuple[str, ...], float]:
         try:
-            # Check each time whether this host is a cluster member, because it may join later.
+            # This host may join the cluster at any time, so do not cache whether it has a database.
             has_server = self._member.here
             faults = find_local_faults(self._member.status()) if has_server else ()
             return tuple(fault.found for fault in faults), CHECK_INTERVAL
         except VswitchctlError as error:
             return (error.message,), RETRY_INTERVAL
-        except OSError as error:  # The database file may be missing while it is being replaced.
+        except OSError as error:  # Retry later, because the database file may be missing only briefly.
             return (f"cannot read the database file of this host: {error}",), RETRY_INTERVAL

@@ -50,20 +50,23 @@ KEEPALIVE_OPTIONS = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1),
 )
 WATCHED = (*KEEPALIVE_OPTIONS, (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(DEAD_HOST_TIMEOUT * 1000)))
-"""These socket options close a connection to a dead host (see tcp(7)).
+"""The socket options that detect a dead remote host (see tcp(7)).
 
-The connection is closed if data or a keepalive probe stays unacknowledged for DEAD_HOST_TIMEOUT.
+The kernel closes the connection after waiting DEAD_HOST_TIMEOUT seconds for a TCP acknowledgement.
 """
 
 MAX_SMALL_BODY_BYTES = 1 << 15
-"""The maximum size of a request body that is sent on a connection with TCP_USER_TIMEOUT.
+"""Requests with a body of up to this size use TCP_USER_TIMEOUT to detect a dead host.
 
-A body of this size fits into the receiver's kernel buffer. A larger body may stall while the receiving daemon
-is busy. TCP_USER_TIMEOUT would then close the connection although the host is alive (see tcp(7)).
+A larger body may fill the receiver's socket buffer and stall while the receiver is busy. The timeout would
+then close a healthy connection (see tcp(7)).
 """
 
 IDLE_TIMEOUT = 4.0
-"""An idle connection is reused for this many seconds, because uvicorn closes it after 5 seconds."""
+"""The client keeps an idle HTTP connection for this many seconds.
+
+The value must stay below the server's idle timeout, which is 5 seconds in uvicorn.
+"""
 
 MAX_CONCURRENT_REQUESTS = 64
 """At most this many requests run concurrently. Each request uses one thread."""
@@ -110,8 +113,8 @@ class Peers:
     ) -> None:
         """Create a client that authenticates with the host certificate in the directory `pki`.
 
-        The optional callback `addressed` is used to look up the addresses of hosts. It must not block,
-        because it is called during live migration.
+        `addressed` is an optional function that returns the hosts with their addresses. That function must
+        not block, because it runs during the live migration of VMs.
         """
         self.host = host
         self._hosts = hosts
@@ -125,7 +128,7 @@ class Peers:
 
         Creating the client takes longer than sending a request.
         """
-        # Ignore a certificate error here, because the first request reports that error.
+        # Ignore certificate errors for now. They are raised again when a request is sent.
         with suppress(UserError):
             self._http()
 

@@ -22,10 +22,9 @@ def has_lost_quorum(remote: str, database: str) -> bool:
 
     Return False if the server does not reply.
 
-    This function counts the reachable cluster members. The column `connected` in the _Server database would
-    show the loss too late, because it changes only after a failed election. The leader needs up to two
-    election timeouts to step down, and the election needs two more (raft_run in ovsdb/raft.c of Open
-    vSwitch).
+    This function counts the reachable cluster members itself, because OVSDB is slow to report a lost quorum.
+    The column `connected` in its _Server database changes only after a failed election. That can take four
+    election timeouts (raft_run in ovsdb/raft.c).
     """
     if not remote.startswith(UNIX):
         return False
@@ -33,7 +32,7 @@ def has_lost_quorum(remote: str, database: str) -> bool:
     control = Path(remote.removeprefix(UNIX)).with_suffix(".ctl")
     try:
         status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], REPLY_TIMEOUT)))
-    # The query fails if the database is not clustered, or if vswitchctl did not start the server.
+    # Report no quorum loss for a standalone database, or a server that vswitchctl did not start.
     except (CallFailed, CallRefused, InternalError):
         return False
     return 2 * sum(member.reachable for member in status.members) <= len(status.members)

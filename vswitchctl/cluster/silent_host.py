@@ -11,7 +11,7 @@ from vswitchctl.model.views.health import Health, HealthView, host_cause
 def silent_host(host: str, error: VswitchctlError) -> HealthView:
     """Build the health report for a host whose daemon did not return a report of its own."""
     view = partial(HealthView, host=host, kind="host", name=host)
-    # NotFound means that the daemon replied, but its API does not have the route for health requests.
+    # NotFound means that the remote daemon is running, but is too old to have the health API.
     if isinstance(error, NotFound):
         return view(
             health=Health.UNCHECKED,

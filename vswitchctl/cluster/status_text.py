@@ -9,9 +9,9 @@ from vswitchctl.errors import InternalError
 from vswitchctl.model.views.database import MemberView
 
 MAX_SILENT_ELECTION_TIMERS = 2
-"""A Raft cluster member counts as unreachable after this many election timeouts of silence.
+"""A Raft member counts as unreachable if it sends nothing for this many election timeouts.
 
-A leader sends three messages per election timeout.
+For comparison, a healthy leader sends three messages within one election timeout.
 """
 
 _SERVER = re.compile(r"(?P<id>[0-9a-f]{4}) \([0-9a-f]{4} at (?P<address>\S+)\)(?P<rest>.*)")
@@ -71,9 +71,10 @@ def _address_sort_key(member: MemberView) -> tuple[int, str]:
 
 
 def _find_leader_address(said: str, servers: list[re.Match[str]]) -> str:
-    """Return the leader's address, or an empty string if the leader is unknown.
+    """Return the address of the Raft leader, or an empty string if the leader is unknown.
 
-    `said` is the value of the Leader field: 'self', 'unknown' or the first digits of a member's ID.
+    The argument `said` comes from the 'Leader' line of cluster/status. It is 'self', 'unknown' or a short
+    server ID.
     """
     for server in servers:
         if server["id"] == said or (said == "self" and "(self)" in server["rest"]):
@@ -95,10 +96,10 @@ def _parse_member(server: re.Match[str], said: dict[str, str], leader: str) -> M
 
 
 def _count_missing_entries(rest: str, log: str) -> int:
-    """Return the number of Raft log entries by which a cluster member lags behind the leader.
+    """Return how many Raft log entries a cluster member is behind the leader.
 
-    Only the leader reports the progress of each member, so the result is 0 on all other servers. `log` is the
-    range of log indexes, with an exclusive upper bound.
+    Only the leader has this information, so other servers return 0. `log` is a text such as '[2, 10]', where
+    10 is the next unused log index.
     """
     match = _MATCH.search(rest)
     return 0 if match is None else max(0, int(re.findall(r"[0-9]+", log)[1]) - 1 - int(match[1]))
@@ -107,8 +108,8 @@ def _count_missing_entries(rest: str, log: str) -> int:
 def _is_reachable(server: re.Match[str], said: dict[str, str], leader: str) -> bool:
     """Check whether the local database server can reach another member of the Raft cluster.
 
-    Between two followers, an open connection is sufficient. In all other cases, the member must have sent a
-    message recently.
+    A member is reachable if it has sent a message recently. Followers send no heartbeats to each other, so
+    for two followers an open connection is enough.
     """
     silence = _SILENCE.search(server["rest"])
     expects_messages = said["Role"] in ("leader", "candidate") or server["address"] == leader

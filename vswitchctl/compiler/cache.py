@@ -1,10 +1,11 @@
 """Cache the results of compile steps, so that a step runs again only if an input has changed.
 
-A step is a function that receives only its declared inputs. Closures and bound methods are refused, because
-they could read data whose changes the cache cannot detect. A forgotten input therefore causes an error in the
-first test that runs the step, instead of stale flows.
+A step is a function that gets all its data as arguments. It cannot be a closure or a bound method, because
+the cache could not detect changes in their hidden data. If you forget to declare an input, the step fails
+instead of returning stale flows.
 
-The cache must contain no reference cycles, because large results are exempt from garbage collection.
+Do not create reference cycles in the cache. The garbage collector skips large results, so a cycle would leak
+memory.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ Arguments = tuple[Any, ...]
 class Value(Generic[T_co]):
     """A key that identifies an input or an intermediate result in the compiler's cache.
 
-    The cache detects a change by comparing the old and the new data. It compares with `is` by default, and
-    with `==` if `compare` is true.
+    By default, storing a different object under the key counts as a change. If `compare` is true, storing an
+    equal object is not a change.
     """
 
     def __init__(self, name: str, *, compare: bool = False) -> None:
@@ -35,7 +36,7 @@ class Value(Generic[T_co]):
         self.compare = compare
 
     def recipe(self) -> tuple[Callable[..., T_co], Sequence[Value[Any]]]:
-        """Return the function that calculates this cache entry, and the inputs that the function needs."""
+        """Return how to calculate this value, as a pair of a function and its inputs."""
         raise InternalError(f"the compiler input '{self.name}' has no value")
 
 
@@ -67,10 +68,10 @@ def refuse_hidden_inputs(function: object) -> None:
 
 
 class Items:
-    """A cache that lets a compile step recalculate only the items that changed, such as one port.
+    """A cache for individual items, such as ports, within one compile step.
 
-    To receive this cache, a step declares the input `ITEMS`. Arguments are compared with `==`. Each run of
-    the step discards the cached items that it did not use.
+    A step gets this cache by listing `ITEMS` among its inputs. An item is recalculated only if its arguments
+    are unequal to those of the previous run. Unused items are dropped after each run.
     """
 
     def __init__(self, previous: Mapping[Hashable, Arguments] | None = None) -> None:
@@ -78,22 +79,25 @@ class Items:
         self.entries: dict[Hashable, Arguments] = {}
 
     def get(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
-        """Return `function(*arguments)`, reusing the result cached under `key` if the call is the same."""
+        """Call `function(*arguments)` and cache the result under `key`.
+
+        If the function and the arguments are unchanged, return the cached result instead.
+        """
         entry = self._previous.get(key)
         if entry is not None and entry[0] is function and entry[1] == arguments:
             result: T = entry[2]
         else:
             refuse_hidden_inputs(function)
             result = function(*arguments)
-        # Store the arguments after a cache hit too, because identical objects compare fastest next time.
+        # Always store the newest arguments, because comparing an object with itself is fastest.
         self.entries[key] = function, arguments, result
         return result
 
     def get_group(self, key: Hashable, function: Callable[..., T], *arguments: Any) -> T:
-        """Return the cached result for a group of items, such as all interfaces of one network.
+        """Calculate and cache one result for a group of items, such as all interfaces of a network.
 
-        If the arguments have changed, call `function` again. The function receives a nested cache, so that it
-        can reuse the results for unchanged items.
+        `function` runs only if the arguments have changed. Its first argument is a separate cache for the
+        individual items.
         """
         entry = self._previous.get(key)
         if entry is None or entry[0] is not function or entry[1] != arguments:
@@ -109,7 +113,7 @@ ITEMS = Value[Items]("items")
 
 
 class SameObjects:
-    """A list of large objects that is cheap to compare, because it compares elements with `is`."""
+    """A wrapper that compares two lists of large objects quickly, by the identity of the objects."""
 
     def __init__(self, objects: Iterable[Any]) -> None:
         self.objects = tuple(objects)
@@ -128,17 +132,17 @@ class _Entry(NamedTuple):
 
 
 class Cache:
-    """Stores the latest result of each compile step, and runs a step only when it is needed."""
+    """Runs the steps of the compiler on demand, and caches the latest result of each step."""
 
     def __init__(self) -> None:
-        # A compile step that declares the input `ITEMS` receives a private cache, not this dummy entry.
+        # The entry for `ITEMS` is only a placeholder, because each step gets its own `Items` cache.
         self._entries: dict[Value[Any], _Entry] = {ITEMS: _Entry((), ITEMS)}
         self._current: set[Value[Any]] = {ITEMS}
         self._recipes: dict[Value[Any], tuple[Callable[..., Any], Sequence[Value[Any]]]] = {}
         self._readers = defaultdict[Value[Any], list[Value[Any]]](list)
 
     def set(self, value: Value[T], content: T) -> None:
-        """Store a compiler input in the cache, or store a precalculated result of a compile step."""
+        """Store `content` in the cache under the key `value`."""
         previous = self._entries.get(value)
         if previous is None or previous.arguments[0] is not content:
             self._store(value, _Entry((content,), content))

@@ -1,11 +1,12 @@
-"""Connect a VM to the userspace datapath through a veth pair, which completes checksums.
+"""Make the kernel fill in the checksums of a VM's packets for the userspace datapath.
 
-A VM with a virtio NIC leaves TCP and UDP checksums and TCP segmentation to the host. The userspace datapath
-would read frames from the TAP device with a packet socket, before the kernel has done this work.
+A VM with a virtio NIC leaves checksums and TCP segmentation to the host. If Open vSwitch read directly from
+the VM's TAP device, it would get unfinished packets.
 
-The frames therefore take a detour: TAP device -> dedicated Linux bridge -> veth pair -> Open vSwitch.
-Transmit offload is disabled on the veth device in the Linux bridge. The Linux bridge does not learn MAC
-addresses, because the frames of a migrating VM arrive on both bridge ports.
+The packets therefore take a detour: TAP device -> dedicated Linux bridge -> veth pair -> Open vSwitch.
+Transmit offload is off on the sending veth device, which forces the kernel to finish each packet.
+
+MAC learning is off on the Linux bridge, because a migrating VM's MAC address appears on both ports.
 """
 
 from __future__ import annotations
@@ -46,9 +47,11 @@ def build_detour(topology: str, end: str, bridge: str, owner: Owner, mtu: int) -
 
 
 def needs_detour(vif: Vif) -> bool:
-    """Check whether a NIC on the userspace datapath needs a veth pair to complete its checksums.
+    """Check whether a VM's packets must pass through a veth pair to get valid checksums.
 
-    A NIC gets no veth pair if libvirt attached it to a Linux bridge that several VMs share. libvirtd would
-    move the TAP device back into that bridge, where the device's interface group keeps it isolated.
+    Only the userspace datapath needs this detour.
+
+    Return False if libvirt attached the VM to a shared Linux bridge. libvirtd would undo the detour by moving
+    the TAP device back to that bridge, where the device's traffic is blocked.
     """
     return vif.host_checksum and vif.alone and not vif.ovs_bridge

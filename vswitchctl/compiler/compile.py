@@ -59,8 +59,8 @@ def compile_topology(
 
     A port gets no flows until it has an OpenFlow port number.
 
-    Pass the tunnel endpoints of all other topologies in `beside`. They are needed because the topologies
-    share one underlay network.
+    All topologies share one underlay network. The argument `beside` must therefore list the tunnel endpoints
+    of the other topologies.
     """
     return Compiler(apps).compile({stored.topology.name: stored}, facts, beside)
 
@@ -74,9 +74,9 @@ def compile_meters(switch: Switch, apps: Sequence[App]) -> tuple[Meter, ...]:
 
 
 def with_placeholder_ofports(desired: DesiredState, facts: Facts) -> Facts:
-    """Return a copy of `facts` with made-up OpenFlow port numbers for ports that do not exist yet.
+    """Return a copy of the host's state in which planned ports have dummy OpenFlow port numbers.
 
-    Use the result only to preview a change, and never to configure a switch.
+    Use the result only to preview a change. Never use it to configure a switch.
     """
     missing = (key for key in desired.ovs.ports if key not in facts.ofports)
     placeholders: dict[PortKey, int] = {key: 0xE000 + index for index, key in enumerate(missing)}
@@ -116,10 +116,10 @@ def _create_cache(apps: Sequence[App]) -> Cache:
 
 
 class TopologyCompiler:
-    """Compiles one topology incrementally.
+    """Compiles one topology, and reuses earlier results that are still valid.
 
-    This object must not be part of a reference cycle, because large results are exempt from garbage
-    collection (see `gc_pause.py`).
+    Do not put this object in a reference cycle. The garbage collector may skip the object, so a cycle would
+    leak memory (see `gc_pause.py`).
     """
 
     def __init__(self, apps: Sequence[App]) -> None:
@@ -149,8 +149,8 @@ class TopologyCompiler:
         for value, result in host_results:
             cache.set(value, result)
         wiring = self.evaluate(host_wiring, stored, facts)
-        # Compile the devices before the switches, so that the cached node-to-host map stays complete.
-        # Compiling the devices overwrites the cached node-to-host map with only the local nodes.
+        # Compute `ovs_state` first, because it drops remote nodes from the cache of node locations.
+        # `switches_for_flows` runs second, and leaves the locations of all nodes cached.
         ovs = cache.get(ovs_state)
         switches = cache.get(switches_for_flows)
         meters, meter_owners = cache.get(_meters)
@@ -180,10 +180,10 @@ class Compiler:
         self._cache = _create_cache(apps)
 
     def find_culprit(self, facts: Facts, age: Callable[[TunnelEnds], tuple[bool, ...]]) -> str | None:
-        """Return the topology whose tunnels caused the last compile error, or None.
+        """Find the topology whose tunnels caused the last compile error. Return its name, or None.
 
-        This method compiles the shared underlay repeatedly and adds one topology each time, oldest first. If
-        two topologies conflict, the more recently changed topology is therefore blamed.
+        This method adds the topologies one by one, oldest first, until compiling their tunnels fails. If two
+        topologies conflict, it returns the one that changed last.
         """
         accepted: list[TunnelEnds] = []
         for candidate in sorted(self._cache.get(TUNNEL_ENDS), key=age, reverse=True):
@@ -208,11 +208,11 @@ class Compiler:
 
         Two topologies cannot use the same device.
 
-        The caller may leave some topologies out. `beside` then supplies their tunnel endpoints, and `keep`
-        can name one of them whose flows should stay cached.
+        If you omit topologies from `intent`, pass their tunnel endpoints in `beside`. To preserve the cached
+        flows of one omitted topology, pass its name in `keep`.
 
-        The callback `begin` reports progress. It receives the name of the next topology, or '' for shared
-        work.
+        To report progress, this method calls `begin(name)` before each topology, and `begin('')` before work
+        that all topologies share.
         """
         self._compilers = {
             name: self._compilers.get(name) or TopologyCompiler(self._apps)
@@ -255,7 +255,8 @@ _EMPTY_FIELDS = {spec.name: getattr(DesiredState(), spec.name) for spec in field
 def _merge(parts: Sequence[DesiredState], **merged: Any) -> DesiredState:
     """Merge the compiled devices and flows of several topologies into one `DesiredState`.
 
-    A keyword argument sets a field of the result directly. All other fields must be dicts, sets or tuples.
+    Only dicts, sets and tuples are merged automatically. For any other field, pass the merged value as a
+    keyword argument.
     """
     for name in _EMPTY_FIELDS.keys() - merged.keys():
         kind, values = type(_EMPTY_FIELDS[name]), [getattr(part, name) for part in parts]

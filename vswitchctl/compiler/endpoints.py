@@ -120,9 +120,9 @@ def _allows_other_macs(interface: Interface, own_mac: str) -> bool:
 
 
 def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Return the IP addresses of each interface, except addresses that other interfaces may use.
+    """Map each interface to the IP addresses that only this interface may use.
 
-    Each address is a pair of integers: the IP version and the address.
+    Each address is a pair (IP version, address as an integer).
     """
     endpoints = topology.endpoints()
     shared = shared_ranges(endpoints.items())
@@ -133,11 +133,11 @@ def own_addresses(topology: Topology) -> dict[str, tuple[tuple[int, int], ...]]:
 
 
 SharedRanges = Sequence[tuple[str, Range]]
-"""A list of (interface name, prefix) pairs. Each prefix holds extra IPs the interface may use."""
+"""The additional IP prefixes that interfaces may use, as (interface name, prefix) pairs."""
 
 
 def shared_ranges(endpoints: Iterable[tuple[str, Interface]]) -> Mapping[str, SharedRanges]:
-    """Return the extra IP prefixes in the `allowed` lists of the interfaces, grouped by network."""
+    """Return the IP prefixes that interfaces may use besides their own addresses, by network."""
     shared: dict[str, list[tuple[str, Range]]] = defaultdict(list)
     for end, interface in endpoints:
         for pair in interface.allowed:

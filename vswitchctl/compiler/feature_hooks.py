@@ -39,8 +39,8 @@ SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 class Amendment(Generic[Draft]):
     """A hook that lets a feature modify an intermediate compiler result, for example to add a port.
 
-    The compiler first calculates `data`, and then calls `apply(result, data)`. Hooks with a lower `order` run
-    first.
+    `apply` is the function that makes the change. It receives the result to modify and the output of the
+    compile step `data`. Hooks run in ascending `order`.
     """
 
     apply: Callable[[Draft, Any], None]
@@ -52,10 +52,10 @@ class Amendment(Generic[Draft]):
 
 
 class MacLocation(NamedTuple):
-    """A static MAC address that a feature adds, such as the address of a DHCP server.
+    """The location of a service's MAC address, such as that of a DHCP server.
 
-    Each bridge in `bridges` gets a forwarding entry for the address. `end` and `switch` name the destination
-    endpoint and its switch.
+    The address belongs to the endpoint `end`, which is attached to `switch`. Each bridge in `bridges` gets a
+    static forwarding entry for the address.
     """
 
     network: str
@@ -76,9 +76,9 @@ class CompileHooks(Hooks):
     module = "compile"
 
     result: Value[Mapping[str, object]] | None = None
-    """This hook calculates the per-bridge data from which the feature's OpenFlow app builds flows.
+    """This hook calculates the data that a feature, such as NAT, needs on each bridge.
 
-    The app reads the data as `Switch.features[name]`.
+    The feature reads the data from `Switch.features[name]` when it generates flows.
     """
 
     devices: Amendment[WiringBuilder] | None = None
@@ -104,22 +104,20 @@ class CompileHooks(Hooks):
     networks: Amendment[SwitchNetworks] | None = None
     """This hook changes the settings of a network on a bridge, for example the list of flood ports."""
     switch_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These hooks let a feature pass data about each bridge to the code that generates flows.
-
-    Each hook sets one field of the class `Switch`.
-    """
+    """Maps a field name of `Switch` to the compile step that calculates the field for each bridge."""
     flow_only_fields: Mapping[str, Value[Mapping[str, object]]] = field(default_factory=dict)
-    """These hooks supply data about each bridge that is needed for flows, but not for meters.
+    """Maps a field name of `Switch` to the compile step that calculates the field for each bridge.
 
-    Each hook sets one field of the class `Switch`. A change of the data does not recompile the meters.
+    List a field here if OpenFlow meters do not depend on it. A change of the field then recompiles only the
+    flows.
     """
     extra_switches: Value[Sequence[Switch]] | None = None
     """This hook lists the bridges that the feature creates, so that flows are compiled for them."""
 
     remarks: Value[Mapping[Owner, Remark]] | None = None
-    """This hook reports topology objects, such as links or interfaces, that do not work as declared.
+    """This hook reports problems with topology objects, such as a link that cannot work.
 
-    If the compiler itself reports a status for the same object, the compiler's status takes precedence.
+    If the compiler has its own report about an object, the hook's report is ignored.
     """
     state_fields: Mapping[str, Value[object]] = field(default_factory=dict)
     """These hooks add data to the compiler's final output. Each hook sets one `DesiredState` field."""
@@ -127,20 +125,20 @@ class CompileHooks(Hooks):
     host_steps: Sequence[Value[object]] = ()
     """These compile steps run once per host instead of once per topology.
 
-    They may read only the host's observed state, its tunnel endpoints and the list of OpenFlow apps.
+    Their inputs are limited to the host-wide values `FACT_INPUTS`, `TUNNEL_ENDS` and `APPS`.
     """
     underlay: Value[DesiredState] | None = None
     """This hook configures the underlay network, which carries the tunnels of all topologies.
 
-    The hook may read only the host's observed state, its tunnel endpoints and the list of OpenFlow apps.
+    Its inputs are limited to the host-wide values `FACT_INPUTS`, `TUNNEL_ENDS` and `APPS`.
     """
 
 
 class Collected(Value[dict[Key, T]]):
-    """A compile step that collects data from all features, for example their static MAC addresses.
+    """A compile step that gathers data from all features, such as NAT and DHCP, into one dict.
 
-    The callback `select` chooses which hooks to run. The results are merged into one dict, so two features
-    must not use the same key.
+    The function `select` picks the hooks to run for each feature. Each key in the dict must come from only
+    one feature.
     """
 
     def __init__(self, select: Callable[[str, CompileHooks], Mapping[Key, Value[T] | None]]) -> None:
@@ -162,11 +160,11 @@ Amendments = Mapping[Amendment[Draft], Any]
 
 
 def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
-    """Return a compile step that collects the changes that features request, such as extra ports."""
+    """Return a compile step that collects the selected `Amendment` hook from every feature."""
     return Collected(lambda _, hooks: {hook: hook.data} if (hook := select(hooks)) else {})
 
 
 def amend(draft: Draft, amendments: Amendments[Draft]) -> None:
-    """Apply the changes that features request, such as extra ports, to a partly compiled result."""
+    """Let each feature modify the intermediate compiler result `draft`, for example to add ports."""
     for amendment in sorted(amendments, key=attrgetter("order")):
         amendment.apply(draft, amendments[amendment])

@@ -31,16 +31,16 @@ Each additional bridge may need its own copy of every network's flows. The limit
 LimitKind = Literal["layout", "policy"]
 
 LAYOUT_LIMITS: tuple[LimitKind, ...] = ("layout",)
-"""The flow limits in this category can be checked before the topology is validated."""
+"""The kinds of flow limits that can be checked without validating the topology first."""
 
 POLICY_LIMITS: tuple[LimitKind, ...] = ("policy",)
-"""The flow limits in this category can be checked only after the topology is validated."""
+"""The kinds of flow limits that can be checked only on a valid topology."""
 
 
 class Usage(NamedTuple):
-    """The measured size of a topology, for comparison with a flow limit.
+    """How much of a size limit a topology uses.
 
-    `largest` points to the entry in the topology file that adds most to the size.
+    `largest` is the location of the biggest contributor in the topology file.
     """
 
     amount: int = 0
@@ -58,7 +58,7 @@ class FlowLimit(NamedTuple):
     message: str
     remedy: str
     order: int = 100
-    """If a topology exceeds several limits, the limit with the lowest `order` is reported first."""
+    """The position of this limit's error in the list of errors. Lower numbers come first."""
     kind: LimitKind = "layout"
 
 
@@ -112,9 +112,10 @@ def entity_errors(
 
 
 def _measure_network_copies(topology: Topology) -> Usage:
-    """Count the extra copies of network flows that a host needs because it has several bridges.
+    """Count the duplicate network configurations on the host with the most bridges.
 
-    For example, 10 networks on 3 bridges need 20 extra copies. Only the host with the most bridges counts.
+    Each bridge after the first needs its own copy of every network. For example, 10 networks on 3 bridges
+    need 20 copies.
     """
     if len(topology.networks) * len(topology.nodes) <= MAX_NETWORK_COPIES:
         return Usage()
@@ -142,8 +143,8 @@ def limit_errors(
 ) -> Iterator[Finding]:
     """Yield an error for each flow limit that the topology exceeds.
 
-    An oversized topology is accepted if it is no larger than one of its stored versions. Users can therefore
-    still edit and roll back topologies that they created before the limit existed.
+    A limit is waived if a stored version of the topology is at least as large. This exception lets users edit
+    and roll back topologies that are older than the limit.
     """
     limits = [limit for hooks in load_hooks(BudgetHooks).values() for limit in hooks.limits]
     for limit in sorted([_NETWORK_COPIES, *limits], key=attrgetter("order")):

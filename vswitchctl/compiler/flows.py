@@ -18,7 +18,7 @@ from vswitchctl.pipeline.inserted_tables import TableLinker
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
 Items = Mapping[Callable[[Any], Part], Sequence[Any]]
-"""Maps each function that generates flows to its inputs, for example to a list of ports."""
+"""Maps a flow-generating function to the objects, such as ports, for which it is called."""
 
 ALL_SWITCH_FIELDS = tuple(spec.name for spec in fields(Switch))
 
@@ -46,12 +46,12 @@ class _AppCompiler:
         self.name = app.name
         self._app = app
         self._reads = app.reads if isinstance(app, ReadingApp) else ALL_SWITCH_FIELDS
-        # Check the app's type only once, because `isinstance` is slow for a protocol class.
+        # Remember the result of `isinstance`, because checking against a `Protocol` is slow.
         self._parted = app if isinstance(app, PartedApp) else None
         self._read: Inputs = ()
         self._known: dict[Hashable, CachedPart] = {}
         self._removed_parts: dict[Hashable, CachedPart] = {}
-        # Store only cache keys here, because storing the flow generators could create a reference cycle.
+        # Store names instead of `Part` objects, to avoid a reference cycle.
         self._single_part_names: list[Hashable] = []
         self._items: Items = {}
         self._tables: dict[Hashable, FlowTable] = {}
@@ -63,7 +63,7 @@ class _AppCompiler:
             count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
             if self._known:
                 self._replace(*_diff_parts(self._single_part_names, self._items, parts), switch)
-            # Rebuild the whole flow cache on the first run, or if two cache entries have the same key.
+            # Rebuild the flow cache if its size is wrong, as on the first run or with duplicate keys.
             if len(self._known) != count:
                 self._replace(list(self._known), single(parts), switch)
             self._single_part_names = [part.name for part in parts if isinstance(part, Part)]
@@ -76,9 +76,9 @@ class _AppCompiler:
         return (Part("", read, lambda *_: self._app.compile(switch)),)
 
     def _replace(self, gone: Iterable[Hashable], coming: Iterable[Part], switch: Switch) -> None:
-        """Remove outdated entries from the flow cache, and add the new entries.
+        """Update the flow cache: remove the keys in `gone`, and add the entries in `coming`.
 
-        The flows of an entry are generated again only if their inputs have changed.
+        Cached flows are reused if their inputs are unchanged.
         """
         cached, tables = dict(self._known), dict(self._tables)
         for name in gone:
@@ -91,8 +91,8 @@ class _AppCompiler:
             if entry is None or entry[0] != inputs:
                 entry = inputs, self._build_table(build_flows(*inputs), switch)
             cached[name], tables[name] = entry, entry[1]
-        # Keep the removed flows until the next change, because they may be needed again.
-        # For example, a new port's flows exist in a preview, but vanish until the port gets its number.
+        # Cache the removed flows until the next update, in case they are added again.
+        # A new port's flows are built for a preview, dropped, and needed again once the port exists.
         removed = ((name, self._known.get(name)) for name in gone)
         self._removed_parts = {
             name: entry for name, entry in removed if entry is not None and cached.get(name) is not entry

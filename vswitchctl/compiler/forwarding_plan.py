@@ -146,7 +146,7 @@ def end_membership(plan: ForwardingPlan, end: str, network: str) -> Membership:
     return _edge_membership(plan.tags[network], vid, learn_limit(plan.topology, end))
 
 
-@lru_cache(maxsize=4096)  # The cache lets ports with equal settings share one object.
+@lru_cache(maxsize=4096)  # Ports with equal settings share one cached `Membership` object.
 def _edge_membership(tag: int, vid: int | None, limit: int) -> Membership:
     return Membership(tag, vid, flood=True, learn=limit > 0, limit=limit)
 

@@ -17,25 +17,24 @@ T = TypeVar("T")
 
 
 MIN_OBJECTS_TO_FREEZE = 10_000
-"""If a function creates at least this many objects, the garbage collector stops scanning them.
+"""If a function creates at least this many objects, they are excluded from garbage collection.
 
-Scanning these objects would cause noticeable pauses. In a topology with 500 ports, one scan stopped all
-threads for 70 ms, and every 25th new port was delayed.
+Garbage collection would otherwise cause noticeable pauses. With 500 ports, it stopped all threads for 70 ms
+about once per 25 added ports.
 """
 
 
 LONG = 0.05
 """A function that runs for at least this many seconds is assumed to have created many objects.
 
-The garbage collector's object counter is not a reliable sign. The counter hardly rises if the function frees
-as many objects as it creates.
+The garbage collector's own counter can miss new objects, because it subtracts the objects that were freed.
 """
 
 
 CHECKED = 100
-"""The objects that are exempt from garbage collection are counted once per this many freezes.
+"""The number of `gc.freeze` calls between two checks of how many objects are frozen.
 
-Counting after every `gc.freeze` call would be slow: a million objects take about 10 ms.
+Checking after every call would be slow, because counting a million objects takes about 10 ms.
 """
 
 GROWTH = 1.25
@@ -75,10 +74,10 @@ class _Pause:
                     gc.enable()
 
     def _freeze(self) -> None:
-        """Exempt all existing objects from routine garbage collection.
+        """Call `gc.freeze`, so that the garbage collector skips all existing objects.
 
-        Some of these objects become garbage later, such as the objects of the current API request. To prevent
-        a memory leak, this method occasionally runs a full collection.
+        Some frozen objects become garbage later and would leak memory. This method therefore occasionally
+        unfreezes all objects and runs a full collection.
         """
         gc.freeze()
         self._freezes += 1
@@ -95,13 +94,14 @@ _PAUSE = _Pause()
 def without_collecting(function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function so that Python's garbage collector is paused while the function runs.
 
-    Use this decorator if a function creates about a million long-lived objects without reference cycles.
-    Garbage collection would otherwise take a third of the function's time.
+    Use this decorator if a function creates about a million long-lived objects without reference cycles. It
+    saves a third of the run time.
 
-    Later collections skip the new objects too, because scanning them would stop all threads for a second.
-    Reference counting still frees the objects.
+    Afterwards, `gc.freeze` hides the new objects from the collector, because scanning them would stop all
+    threads for a second. Reference counting still frees them.
 
-    If the function was slow last time, existing garbage is collected first, while collecting is still cheap.
+    If the previous call was slow, the decorator collects garbage before the next call, when there are still
+    few objects to scan.
     """
     was_long = False
 

@@ -1,4 +1,4 @@
-"""The compiler's inputs, and filters that reduce them to the data that one topology needs."""
+"""Define the inputs of the compiler, and extract the data that each topology needs from them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ APPS = Value[Sequence[App]]("apps")
 LAYOUT = Value[Topology]("layout")
 """This compiler input holds the topology without its groups and ACLs.
 
-Prefer this input to `TOPOLOGY`, so that editing an ACL rule does not run your compile step again.
+If a compile step does not need ACLs, use this input instead of `TOPOLOGY`. The step's result then stays
+cached when an ACL changes.
 """
 
 POLICY = Value[Topology]("policy")
@@ -30,7 +31,7 @@ POLICY = Value[Topology]("policy")
 TUNNEL_ENDS = Value[tuple[TunnelEnds, ...]]("tunnel ends", compare=True)
 """This compiler input holds this host's tunnel endpoints for all topologies."""
 
-# The following compiler inputs come from the topology's record in the database (class `Stored`).
+# The compiler inputs below are read from the topology's database record.
 TOPOLOGY = Value[Topology]("topology")
 HOME_HOST = Value[str]("home", compare=True)
 TAGS = Value[Mapping[str, int]]("tags", compare=True)
@@ -52,7 +53,7 @@ STORED_INPUTS: tuple[Value[Any], ...] = (
     FORMER_BRIDGES,
 )
 
-# The following compiler inputs describe the observed state of this host (class `Facts`).
+# The compiler inputs below describe the current state of this host.
 OFPORTS = Value[Mapping[PortKey, int]]("ofports")
 SYSTEM_DATAPATH = Value[bool]("system_datapath")
 VMS = Value[VmFacts]("vms")
@@ -80,7 +81,7 @@ FACT_INPUTS: tuple[Value[Any], ...] = (
 
 
 def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Facts) -> None:
-    """Set each of the given compiler inputs from the attribute of `source` that has the same name."""
+    """Copy attributes of `source` into the compiler's cache. `inputs` names the attributes."""
     for value in inputs:
         cache.set(value, getattr(source, value.name))
 
@@ -108,7 +109,7 @@ def own_ofports(ofports: Mapping[PortKey, int], bridges: set[str]) -> dict[PortK
 
 @step(LAYOUT, local_layout, compare=True)
 def _domain_names(layout: Topology, local: Topology) -> frozenset[str]:
-    nodes = layout.nodes if layout.hosts else local.nodes  # A VM of another host may migrate to this host.
+    nodes = layout.nodes if layout.hosts else local.nodes  # Include remote VMs, which may migrate here.
     return frozenset(node.domain for node in nodes.values() if type(node) is Vm)
 
 

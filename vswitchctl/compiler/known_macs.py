@@ -25,9 +25,10 @@ class MacTable(NamedTuple):
 
 
 class _NetworkView(NamedTuple):
-    """A table that shows how one bridge reaches each interface of a network.
+    """The next hops from one bridge to all interfaces of a network.
 
-    `peers[i]` is the next hop to the interface `ends[i]`. A directly attached interface is its own next hop.
+    The lists are parallel: `ends` holds the interface names, and `peers` holds their next hops. For a
+    directly attached interface, both entries are equal.
     """
 
     tag: int
@@ -121,8 +122,8 @@ def _endpoint_table(
 ) -> MacTable:
     """Return the static MAC and IP address entries that a bridge needs to reach one interface.
 
-    During live migration, a VM on another host may also have a port on this bridge. `direct_ofport` is the
-    OpenFlow number of that local port.
+    A migrating VM can have a port on this bridge while it runs on another host. In that case, pass the port's
+    OpenFlow number as `direct_ofport`.
     """
     mac, owner = endpoint.mac, endpoint.owner
     addresses = exclusive_addresses(end, endpoint.addresses, shared) if needs_addresses else ()

@@ -30,7 +30,7 @@ def network_limits(topology: Topology, ends: Mapping[str, Endpoint]) -> Mapping[
     for end in ends.values():
         limits[end.interface.network] += end.learned
     for node in topology.nodes.values():
-        # Use `type`, because `isinstance` is slow when the node's class does not match.
+        # Compare the type directly, because a failing `isinstance` check is slow.
         if type(node) is LinuxBridge:
             limits[node.network] += node.learn_limit
         elif type(node) is Uplink:
@@ -43,7 +43,7 @@ def learning_networks(topology: Topology) -> frozenset[str]:
     """Return the networks that need MAC learning because they include a Linux bridge or an uplink."""
     networks = set[str]()
     for node in topology.nodes.values():
-        # Use `type`, because `isinstance` is slow when the node's class does not match.
+        # Compare the type directly, because a failing `isinstance` check is slow.
         if type(node) is LinuxBridge:
             networks.add(node.network)
         elif type(node) is Uplink:

@@ -26,9 +26,9 @@ not work on Open vSwitch.
 
 
 class LostProtection(NamedTuple):
-    """A libvirt network filter, port isolation or rate limit that has no effect on Open vSwitch.
+    """A libvirt setting, such as a network filter, that stops protecting a VM on Open vSwitch.
 
-    `remedy` says what to declare in the topology instead.
+    `remedy` tells the user how to get the same protection from the topology file.
     """
 
     what: str
@@ -76,9 +76,9 @@ def describe_losses(lost: Iterable[LostProtection]) -> str:
 
 
 def join_sentences(sentences: Iterable[str]) -> str:
-    """Join sentences into one message with the separator '. Also, ', and omit duplicates.
+    """Join sentences in the form 'A. Also, B', and omit duplicates.
 
-    A semicolon is not used, because in error messages it separates the problem from the suggested fix.
+    Do not join them with semicolons. In error messages, a semicolon introduces the suggested fix.
     """
     return ". Also, ".join(dict.fromkeys(filter(None, sentences)))
 

@@ -1,7 +1,7 @@
-"""Extend the networks of a migrating VM to the bridges of both hosts, so that no packet is lost.
+"""Make a migrating VM's networks available on both its old and its new host, to avoid packet loss.
 
-For a short time after the VM has moved, other hosts still send its packets to the old host. The old host
-forwards these packets, so the new host must accept them.
+Shortly after a migration, packets for the VM still arrive at the old host. The old host forwards them to the
+new host, which must accept them.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import NO_FEATURE_RESULTS, Switch, SwitchNetwork, SwitchPort
 
 _BridgeValues = Mapping[str, Mapping[str, Any]]
-"""The data that features have calculated for each bridge, read as `values[data_name][bridge]`."""
+"""A nested dict that maps the name of a field or feature to its value for each bridge."""
 
 
 @step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))
@@ -88,7 +88,7 @@ def switches_for_meters(
     results: Mapping[str, Mapping[str, Any]],
     feature_fields: _BridgeValues,
 ) -> tuple[Switch, ...]:
-    """Describe the ports, networks and MAC addresses of each bridge, as input for compiling meters."""
+    """Build a `Switch` object for each bridge, with enough data to compile the OpenFlow meters."""
     return tuple(
         Switch(
             bridge,

@@ -42,9 +42,9 @@ def numbers_towards(numbers: PortNumbers, bridge: str, peers: Iterable[str]) -> 
 
 @step(host_wiring, own_ofports)
 def pending_ports(wiring: Wiring, ofports: Mapping[PortKey, int]) -> dict[Owner, str]:
-    """Return an explanation for each bridge port that cannot be used yet.
+    """Return the reason why each unusable bridge port is not ready.
 
-    Either the port has no OpenFlow port number, or its device is unsafe to attach.
+    A port may still be waiting for its OpenFlow port number, or attaching its device may be unsafe.
     """
     waiting = "Open vSwitch has not assigned an OpenFlow port number to port '{}' of bridge '{}'"
     keys = (*wiring.ports.values(), *(ports.far for ports in wiring.vlans.values()))
@@ -111,13 +111,16 @@ def _port_columns(
 
 
 def _expected_networks(plan: ForwardingPlan, peer: str) -> tuple[Membership, ...]:
-    """Return the network settings of a port that waits for a VM to migrate to this host."""
+    """Return the network settings of a port that is reserved for an incoming VM migration."""
     return (end_membership(plan, peer, plan.ends[peer].interface.network),) if peer in plan.ends else ()
 
 
 @step(ITEMS, _port_columns)
 def switch_ports(items: Items, columns: Mapping[str, Sequence[Any]]) -> dict[str, tuple[SwitchPort, ...]]:
-    """Return the ports of each bridge. An unchanged port stays the same object, so its flows stay cached."""
+    """Return the ports of each bridge.
+
+    The objects of unchanged ports are reused, because the flow cache recognizes ports by object identity.
+    """
     rows = zip(*(columns[name] for name in SwitchPort._fields), strict=True)
     by_bridge = defaultdict[str, list[SwitchPort]](list)
     for key, row in zip(zip(columns["bridge"], columns["ofport"], strict=True), rows, strict=True):

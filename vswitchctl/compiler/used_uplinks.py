@@ -17,9 +17,10 @@ from vswitchctl.model.topology import Uplink
 MANUAL: Final = "docs/how-to/connect-the-host.md in the manual"
 
 RX_HANDLER_KINDS = ("macvlan", "macvtap", "ipvlan", "ipvtap")
-"""A NIC with a child device of one of these types cannot become a bridge port.
+"""A NIC cannot join a bridge if it is the parent of a device of one of these types.
 
-The child device already occupies the NIC's only rx_handler (linux/netdevice.h).
+Linux allows one receive handler per NIC, and both the child device and the bridge need it (rx_handler in
+linux/netdevice.h).
 """
 
 
@@ -40,9 +41,9 @@ class UplinkConflict(NamedTuple):
 
 
 def unattached_devices(devices: Iterable[str], ovs: ObservedOvs) -> frozenset[str]:
-    """Return the devices that are not yet ports of the kernel datapath.
+    """Return the devices that are not yet attached to the Open vSwitch kernel datapath.
 
-    Only attaching a new device can disconnect the host, so existing ports need no safety check.
+    Attaching a device can cut off the host's network connection, so these devices need a safety check.
     """
     devices = frozenset(devices)
     if not devices:
@@ -99,9 +100,9 @@ def find_uplink_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict |
 
 
 def find_unsharing_conflict(port: KernelUplink, moved: Collection[str]) -> UplinkConflict | None:
-    """Return an error if turning off an uplink's option `shared_with_host` would disconnect the host.
+    """Return an error if disabling `shared_with_host` on an uplink would disconnect the host.
 
-    `moved` names the NICs that the host currently shares with a bridge.
+    `moved` lists the NICs whose IP addresses have been moved to an Open vSwitch port.
     """
     device = port.device
     if device not in moved or port.uplink.shared_with_host:
@@ -143,9 +144,10 @@ def _describe_member_conflict(device: str, use: DeviceUse) -> UplinkConflict:
 
 
 def _find_vlan_conflict(port: KernelUplink, use: DeviceUse) -> UplinkConflict | None:
-    """Return an error if a VLAN device of the host uses a VLAN tag that the uplink needs.
+    """Return an error if the uplink and a VLAN device of the host use the same VLAN tag.
 
-    The kernel delivers frames to a VLAN device before any other receiver (net/core/dev.c).
+    The kernel would deliver all frames with that tag to the VLAN device, and none to the uplink
+    (net/core/dev.c).
     """
     by_tag = {vlan: name for name, vlan in use.vlans.items()}
     for network, tag in port.uplink.trunk.items():

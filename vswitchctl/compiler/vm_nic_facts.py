@@ -66,7 +66,10 @@ def _domains_by_mac(domains: ObservedDomains) -> Mapping[str, str]:
 
 
 def explain_unenforced_policy(topology: Topology, end: str, vif: Vif) -> str:
-    """Return why the ACLs or rate limits of a VM interface cannot be enforced, or '' if all is in order."""
+    """Explain why a VM interface's ACLs or rate limits cannot be enforced.
+
+    Return an empty string if there is no problem to report.
+    """
     interface = topology.interface(end)
     if vif.status != "bypasses" or interface is None or interface.bypass:
         return ""
@@ -102,10 +105,10 @@ def find_tap_mismatches(
 
 
 def names_other_network(topology: Topology, interface: Interface | None, source: str | None) -> bool:
-    """Check whether a VM's NIC has been moved to another libvirt network since it joined the topology.
+    """Check whether a VM's NIC has switched to a different libvirt network.
 
-    `source` is the network name in the NIC's current XML, or None if the XML is unknown. The result is always
-    False for a NIC that the topology file declares.
+    `source` is the NIC's current libvirt network, if known. NICs that are declared in the topology file are
+    not checked.
     """
     if source is None or not isinstance(interface, JoinedInterface):
         return False
@@ -117,11 +120,10 @@ def moved_taps(
 ) -> frozenset[tuple[str, str]]:
     """Return the TAP devices that another program has moved, as (device, new bridge) pairs.
 
-    This check is needed because `virsh update-device --live` can move a TAP device without a libvirt event
-    (qemuDomainUpdateDeviceFlags in src/qemu/qemu_driver.c).
+    libvirt sends no event when `virsh update-device --live` moves a TAP device (qemuDomainUpdateDeviceFlags
+    in src/qemu/qemu_driver.c).
 
-    The check covers the TAP devices that the daemon manages, and devices that have moved into one of
-    vswitchctl's libvirt networks.
+    A device is reported only if vswitchctl manages either the device or its new libvirt network.
     """
     moved = set[tuple[str, str]]()
     for device, tap in netlink.owned.taps.items():
@@ -192,7 +194,7 @@ class _NicLocator:
                 else f"VM '{domain.name}' is in state '{domain.state}', but the NIC has no TAP device"
             )
         elif domain.uri in self._silent and interface.device not in self._netlink.owned.taps:
-            # A restarted libvirtd may have reused the TAP device's name for another VM.
+            # While libvirt is unreachable, do not trust the TAP name, which may now belong to another VM.
             return Vif(vm=domain.uuid, status="stale", reason=self._silent[domain.uri])
         else:
             return self._running_vif(domain, interface)
@@ -214,8 +216,7 @@ class _NicLocator:
     def _is_isolated(self, domain: Domain, interface: DomainInterface) -> bool:
         """Check whether the user has enabled port isolation in the libvirt XML of a NIC.
 
-        vswitchctl's own libvirt networks isolate every new TAP device automatically. This automatic isolation
-        does not count.
+        Return False if vswitchctl created the NIC's libvirt network, because isolation is automatic there.
         """
         return ISOLATED in interface.port.split() and not self._is_in_own_network(domain, interface)
 
@@ -253,7 +254,7 @@ class _NicLocator:
         if interface.virtualport == "openvswitch":
             return ""
         if interface.bridge and interface.bridge == self._master(interface.device):
-            # Use the TAP device's current bridge, because the bridge name saved earlier may be outdated.
+            # libvirt and the kernel agree on the TAP device's bridge, so ignore any older saved name.
             return _with_settings(interface.bridge, interface.port)
         return self._former_bridge(interface.device, interface.port) or self._declared_bridge(interface)
 
@@ -272,10 +273,10 @@ class _NicLocator:
         return "" if self._detoured(device) else self._netlink.taps[device]
 
     def _former_bridge(self, device: str, port: str | None = None) -> str:
-        """Return the Linux bridge that a TAP device was in before the daemon moved the device.
+        """Return the Linux bridge that a TAP device was in before vswitchctl moved the device.
 
-        If the daemon has not moved the device, return its current bridge. If `port` is given, append these
-        bridge port settings to the name of the bridge.
+        If the device was never moved, return its current bridge. `port` is an optional string of bridge port
+        settings to append to the result.
         """
         marked = self._netlink.owned.taps.get(device)
         former = self._netlink.taps[device] if marked is None else marked.former
@@ -290,10 +291,10 @@ class _NicLocator:
         return _with_settings(interface.bridge, interface.port) if exists else ""
 
     def remembered(self, reason: str) -> dict[VifKey, Vif]:
-        """Identify the NICs of VMs from the metadata on Open vSwitch ports, while libvirt is down.
+        """Identify the NICs of VMs while libvirt is down, using the metadata of Open vSwitch ports.
 
-        Only TAP devices that the daemon currently manages are included. A port that is left over from before
-        a reboot could otherwise be matched with another VM's TAP device of the same name.
+        A port is skipped unless the daemon currently manages its TAP device. After a reboot, an old port may
+        name a TAP device that now belongs to another VM.
         """
         vifs = {}
         for device, marks in self._port_marks.items():
@@ -315,10 +316,10 @@ class _NicLocator:
         return vifs
 
     def held(self, reason: str) -> dict[str, Vif]:
-        """Return the TAP devices that the daemon has attached to Linux bridges, keyed by topology link.
+        """Return the TAP devices that the daemon has attached to Linux bridges.
 
-        The link is the key because the daemon labels these devices with the link's name, not with the VM's
-        name.
+        The keys are the names of topology links, because a device's label records only its link and not its
+        VM.
         """
         return {
             spec.owner.text: Vif(

@@ -13,9 +13,9 @@ from vswitchctl.topology.graph.mtu import network_mtus
 
 
 class VmNic(NamedTuple):
-    """A VM's NIC, with its description in the topology and its description in libvirt.
+    """A VM's NIC, as both the topology and libvirt describe it.
 
-    `own_network` is set only if the NIC uses a libvirt network that vswitchctl created.
+    `own_network` is the NIC's libvirt network if vswitchctl created that network, and None otherwise.
     """
 
     entity: str

@@ -38,7 +38,7 @@ def _without_vms(
     mtus: Mapping[str, int],
     amendments: Amendments[WiringBuilder],
 ) -> WiringBuilder:
-    """Collect the devices that stay the same when a VM starts or stops."""
+    """Collect the network devices of a topology that do not depend on which VMs are running."""
     with_expected_vms, expected_nics = expected(layout, local, facts.host)
     builder = WiringBuilder(with_expected_vms, facts, mtus, expected_nics)
     for name, node in local.nodes.items():

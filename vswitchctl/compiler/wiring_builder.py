@@ -24,9 +24,9 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Uplink
 
 HOST_END = "{} host"
-"""If the host shares an uplink NIC with a bridge, the host becomes an endpoint with this name.
+"""The name template for the host's own endpoint on a shared uplink NIC.
 
-For example, the name is 'lan0 host' for the uplink 'lan0'. It cannot collide with the name of a node.
+For the uplink 'lan0', the name is 'lan0 host'. The space prevents a clash with node names.
 """
 
 VLAN_HEADER = 4
@@ -36,8 +36,8 @@ VLAN_HEADER = 4
 class VlanPorts(NamedTuple):
     """The bridge ports that implement one VLAN subinterface of a VM's NIC.
 
-    Tagged frames from the VM arrive on the port `device`. The bridge sends them out through the patch port
-    `far`. They then re-enter the same bridge on the subinterface's own port.
+    The VM's tagged frames loop through a pair of patch ports, so that the subinterface has a bridge port of
+    its own. `device` is the NIC's port. `far` is the patch port that the frames are sent to.
     """
 
     device: PortKey
@@ -91,13 +91,16 @@ class UplinkAttachment(NamedTuple):
 class WiringBuilder:
     """Collects the devices and ports that a topology needs on this host.
 
-    `topology` contains only the local nodes and the VMs that may migrate to this host.
+    The caller must first reduce `topology` to this host's nodes, plus any VMs that may migrate here.
     """
 
     def __init__(
         self, topology: Topology, facts: Facts, mtus: Mapping[str, int], coming: frozenset[str]
     ) -> None:
-        """Create an empty builder. `coming` names the NICs of VMs that may migrate to this host."""
+        """Start with no devices or ports.
+
+        The argument `coming` lists the interfaces of VMs that may migrate to this host.
+        """
         self.topology = topology
         self.facts = facts
         self.mtus = mtus
@@ -118,7 +121,7 @@ class WiringBuilder:
         for end in (end for link in topology.links if link.kind == "vlan" for end in link.ends):
             if topology.interface(end) is not None:
                 self.tagged[carrier_of(end)].append(end)
-        # The userspace datapath treats every partial (offloaded) checksum as invalid.
+        # The userspace datapath cannot handle packets whose checksums are left to offloading.
         # Enable checksum offload only if all bridges use the kernel datapath.
         self.tx_checksum = all(
             datapath_type(node, facts) == "system" for node in topology.nodes.values() if type(node) is Bridge
@@ -134,7 +137,7 @@ class WiringBuilder:
     def refuse(self, entity: str, link: Owner, why: str) -> None:
         """Record why an uplink or a VM's NIC must not be attached to its bridge.
 
-        The command `vswitchctl plan` reports the same problem in advance, but only for the local host.
+        `vswitchctl plan` can warn about these problems in advance only for the local host.
         """
         self.refused[Owner(self.topology.name, entity)] = why
         self.remarks[link] = Remark("pending", why)
@@ -142,8 +145,9 @@ class WiringBuilder:
     def link_mtu(self, end: str, other: str) -> int:
         """Return the MTU for both ends of a link.
 
-        A link to an interface uses the interface's MTU. A link to a Linux bridge uses the MTU of that
-        bridge's network. Any other link is a trunk, which needs room for a VLAN tag.
+        If one end is an interface of a VM or namespace, use that interface's MTU. If one end is a Linux
+        bridge, use the MTU of its network. Otherwise, use the largest network MTU plus 4 bytes for a VLAN
+        tag.
         """
         for name in (end, other):
             interface = self.topology.interface(name)

@@ -38,9 +38,9 @@ from vswitchctl.model.topology import (
 def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
     """Return how a link is implemented: as 'veth', 'patch', 'uplink', 'tap' or 'vlan'.
 
-    By default, patch ports connect two bridges that have the same datapath type.
+    A link between bridges with the same datapath type defaults to 'patch'.
 
-    A VLAN interface in a namespace uses a veth pair, so the 8021q kernel module is not needed.
+    A VLAN link to a namespace uses 'veth', to avoid depending on the 8021q kernel module.
     """
     first, second = (topology.nodes[split_end(end)[0]] for end in link.ends)
     if link.kind == "vlan":
@@ -146,7 +146,7 @@ def _has_only_vlans(builder: WiringBuilder, end: str) -> bool:
 
 
 def _report_missing_device(builder: WiringBuilder, link: Link, owner: Owner, missing: Remark) -> None:
-    """Record that a link cannot work because it leads to a missing device, such as a Linux bridge."""
+    """Mark a link and its interfaces as not working because a required device is missing."""
     builder.remarks[owner] = missing
     for end in link.ends:
         if builder.topology.interface(end) is not None:
@@ -172,7 +172,7 @@ def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
         is_linux_bridge = isinstance(builder.topology.nodes[end], LinuxBridge)
-        # Packets that the host or a VM sends through a Linux bridge may have incomplete checksums.
+        # Packets from a Linux bridge may lack checksums, so disable offload if Open vSwitch needs them.
         leads_to_ovs = is_linux_bridge and isinstance(builder.topology.nodes.get(other), Bridge)
         return VethEnd(
             ROOT,

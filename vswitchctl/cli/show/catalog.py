@@ -382,10 +382,11 @@ CATALOG: Final[dict[str, Noun]] = {
 }
 """Defines how `show` reads and prints each object type, such as 'networks' or 'vms'.
 
-Some entries only supply a table for another type. For example, 'nics' lists the NICs in the details of a VM.
+Some types appear only inside the details of another object. For example, `show` prints 'nics' as part of a
+VM.
 """
 
 ENTITIES: Final = Noun(
     "entity", lambda _: (), ("entity", "status", "health", "addresses", "source"), optional=("addresses",)
 )
-"""Defines the table in which `show topology NAME` lists the topology's nodes, networks and so on."""
+"""The layout of the table of nodes, networks and other objects in `show topology NAME`."""

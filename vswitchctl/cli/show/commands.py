@@ -36,7 +36,7 @@ COMMANDS: Final = {
 
 def run_command(ctx: typer.Context, plural: str, name: str | None, topology: str | None, json: bool) -> None:
     """Redirect a command such as `vswitchctl show flows` to its equivalent, `vswitchctl flows`."""
-    # Reject a plain name such as web1, because the event filter needs a path such as nodes/web1.
+    # Events are filtered by a full path such as nodes/web1, so reject a plain name such as web1.
     if plural == "events" and name is not None and "/" not in name:
         raise UserError(
             f"'{name}' is not an entity path such as nodes/web1",

@@ -159,7 +159,7 @@ def _fields(site: Site, match: Match, related: dict[str, list[Any]]) -> dict[str
         del fields["domain"]
         fields |= {name: noun.cells[name](view) for name in ("state", "addresses", "status")}
     omitted = {*OMITTED_FIELDS, *related} - {"nat", "subnets"}
-    # For a switch port, keep the field `entity`, which names the port's link or network.
+    # Show which link or network a switch port belongs to (the field `entity`).
     if match.plural == "ports":
         omitted.remove("entity")
     if not fields.get("domain"):

@@ -22,10 +22,7 @@ if TYPE_CHECKING:
     from vswitchctl.cli.show.site import Site
 
 LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
-"""The object types for which `show` prints a list of a different type.
-
-`show acls` lists the rules of the ACLs, and `show addresses` lists the subnets.
-"""
+"""This table makes `show acls` list the ACL rules, and `show addresses` list the subnets."""
 
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
 """The word to print in the message for an empty list. For example, `show vms` prints 'no VMs'."""
@@ -36,9 +33,9 @@ SEARCH_ORDER: Final = (
     ("interfaces", "portgroups"),
     ("ports", "links"),
 )
-"""The order in which `show NAME` searches groups of object types for a name.
+"""The object types that `show NAME` searches, grouped by priority.
 
-The search stops after the first group that has a match.
+The search stops after the first group that contains an object with that name.
 """
 
 
@@ -111,9 +108,9 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
 
 
 def _is_owner_without_rows(site: Site, plural: str, name: str) -> bool:
-    """Return whether `name` is an existing network or router.
+    """Check whether `name` is an existing network or router.
 
-    This check lets `show nat ROUTER` distinguish a router without NAT entries from an unknown router.
+    For example, `show nat r1` may find no NAT entries. This check tells whether the router r1 exists at all.
     """
     owner = {"addresses": "networks", "leases": "networks", "nat": "routers", "routes": "routers"}.get(plural)
     return owner is not None and bool(_search(site, owner, name))

@@ -30,9 +30,9 @@ class HealthIndex:
                 self._parts[key].append(part)
 
     def health_of(self, view: Any, topology: str = "") -> HealthView | None:
-        """Return the most severe health report about an object, or None if there is no report.
+        """Return the most severe health report about the object `view`, or None if there is none.
 
-        `topology` names the object's topology. It is needed only if `view` has no `topology` field.
+        Pass `topology` if the object does not store the name of its topology.
         """
         worst = worst_health(
             part for key in _keys_of_view(view, topology) for part in self._parts.get(key, ())
@@ -40,7 +40,7 @@ class HealthIndex:
         if isinstance(view, HostView) and not view.reachable:
             return HealthView(kind="host", name=view.name, health=Health.DOWN)
         if worst is not None and not worst.is_fault and getattr(view, "status", None) is Status.STALE:
-            # The health is unknown, because at least one host has not reported.
+            # Show the health as unknown, because the report of at least one host is missing.
             return HealthView(kind="host", name="", health=Health.UNKNOWN)
         if worst is not None and worst.health is Health.DOWN and _works_without(view, worst):
             return worst.model_copy(update={"health": Health.DEGRADED})
@@ -48,7 +48,7 @@ class HealthIndex:
 
 
 def _works_without(view: Any, part: HealthView) -> bool:
-    """Return whether a failed component leaves an object, such as a network, partly working."""
+    """Check whether an object, such as a network, still partly works after a component has failed."""
     entity = getattr(view, "entity", "")
     has_many_parts = isinstance(view, HostView | TopologyView) or entity.startswith(("networks/", "routers/"))
     return has_many_parts and part.kind != "switch"
@@ -94,6 +94,6 @@ def _keys_of_view(view: Any, topology: str) -> Iterator[_Key]:
     elif hasattr(view, "entity"):
         topology = topology or view.topology
         yield "entity", topology, view.entity
-        # Tunnel faults affect every network, because any network of the topology may use the tunnels.
+        # Any network may use the tunnels, so include tunnel faults in the health of every network.
         if view.entity.startswith("networks/"):
             yield "tunnels", topology

@@ -19,14 +19,17 @@ LeaseState = Literal["", "taken", "not taken", "inactive", "unknown"]
 
 
 class LeasedAddress(AddressView):
-    """An IP address and its DHCP lease state. Only addresses that DHCP offers to VMs have a lease state."""
+    """An IP address with the state of its DHCP lease.
+
+    The state is empty unless DHCP offers the address to a VM.
+    """
 
     lease: LeaseState = ""
     lease_reason: str = ""
 
 
 class LeasedSubnet(SubnetView):
-    """A subnet with the number of DHCP leases that VMs are using."""
+    """A subnet, together with a count of its DHCP leases that are in use."""
 
     leased: int = 0
 
@@ -54,9 +57,9 @@ def read_subnets(site: Site) -> list[LeasedSubnet]:
 
 
 def lease_state(address: str, part: HealthView | None) -> LeaseState:
-    """Return the state of a VM's DHCP lease, such as 'taken' if the VM replies at `address`.
+    """Work out from a health report whether a VM is using its DHCP address.
 
-    `part` is the health report for the VM's interface, or None if there is no report.
+    The result is 'taken' if the VM replies at that address.
     """
     if part is None or part.health in (Health.UNKNOWN, Health.UNCHECKED):
         return "unknown"
@@ -64,7 +67,7 @@ def lease_state(address: str, part: HealthView | None) -> LeaseState:
         return "inactive"
     if part.health is Health.OK:
         return "taken"
-    # A VM can use its lease despite a fault: for example, an MTU or IPv6 fault does not affect an IPv4 lease.
+    # Ignore faults that do not affect this DHCP lease, such as an IPv6 fault for an IPv4 lease.
     for blockage in part.blocks:
         if blockage.ip_version:
             return "not taken" if blockage.ip_version == (6 if ":" in address else 4) else "taken"

@@ -46,7 +46,7 @@ class Noun:
 
     @property
     def has_health(self) -> bool:
-        """Return whether `show` must fetch health reports separately to fill the table's health column."""
+        """Check whether `show` needs an extra API request to fill the table's health column."""
         return "health" in self.columns and not self.is_table
 
     def all_names(self, view: Any) -> list[str]:

@@ -36,9 +36,10 @@ LIST_VIEWS = {
     "/topologies": "vswitchctl.model.views.inventory:TopologyView",
     "/vms": "vswitchctl.model.views.vms:VmView",
 }
-"""The pydantic model of the items that each API route returns. A test compares this table with the API.
+"""Maps each API route to the pydantic model of the items in its response.
 
-The models are imported on demand, because each import slows the start of `show`.
+The models are given as import paths, because importing all of them would slow the start of `show`. A test
+checks that this table matches the API.
 """
 
 WITHOUT_TOPOLOGY_FILTER = frozenset({"/topologies", "/hosts", "/tokens"})
@@ -48,7 +49,10 @@ class Site:
     """Fetches and caches the daemon's lists of networks, VMs and other objects, filtered by `--topology`."""
 
     def __init__(self, client: Client, topology: str | None, missing_hosts: dict[str, str]) -> None:
-        """Start with an empty cache. The API client records unreachable hosts in `missing_hosts`."""
+        """Create an empty cache for API responses.
+
+        `client` adds each unreachable host to the dict `missing_hosts`.
+        """
         self.client = client
         self.missing_hosts = missing_hosts
         self._topology_argument = topology

@@ -19,9 +19,9 @@ MAX_NAMED: Final = 3
 
 
 def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthView | None:
-    """Return the health report for an object, or None if there is no report.
+    """Return the health report for the object `view`, or None if there is no report.
 
-    `topology` names the object's topology. It is needed only if `view` has no `topology` field.
+    Pass `topology` if the object does not store the name of its topology.
     """
     if hasattr(view, "is_fault"):
         return view  # type: ignore[no-any-return]

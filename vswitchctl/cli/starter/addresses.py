@@ -101,7 +101,7 @@ def inside_subnets(count: int, host: HostNetwork, taken: Sequence[IPv4Network]) 
     candidates = chain(
         (IPv4Network(f"10.{number}.0.0/24") for number in range(1, 256)),
         *(private.subnets(new_prefix=24) for private in PRIVATE_RANGES[1:]),
-        # Fall back to the shared address space (RFC 6598) if a VPN routes all private ranges.
+        # A VPN may occupy all private ranges, so try the carrier-grade NAT range (RFC 6598) last.
         IPv4Network("100.64.0.0/16").subnets(new_prefix=24),
     )
     subnets = list(islice(_unused_subnets(candidates, [*taken, *_host_subnets(host)]), count))

@@ -19,8 +19,8 @@ EXAMPLE_HOSTS: Final = ("example-1", "example-2", "example-3")
 class SiteHosts:
     """The hosts that `init` writes into a new topology file.
 
-    `addresses` maps each host name to its tunnel address, which is empty if the topology has no tunnels.
-    `check` is a note that asks the user to review guessed values.
+    `addresses` maps host names to tunnel IP addresses. Without tunnels, each address is an empty string. If
+    `init` guessed any values, the message in `check` asks the user to review them.
     """
 
     addresses: Mapping[str, str]

@@ -94,7 +94,7 @@ def propose(request: Request, host: HostNetwork, own_name: str, cluster: Mapping
 def _outside(request: Request, host: HostNetwork, uplink: UplinkChoice) -> Outside | None:
     if request.outside_address is not None or request.next_hop is not None:
         return choose_outside(request, host, "")
-    # `init` cannot detect the subnets on a VLAN trunk, so use example addresses.
+    # The subnets on a VLAN trunk cannot be detected, so give the router an example address.
     if request.template is Template.TRUNK:
         return example_outside(host)
     if uplink.lan_device:
@@ -127,7 +127,7 @@ def _why_no_uplink(request: Request, host: HostNetwork, uplink: UplinkChoice | N
 
 def _bridge_name(topology: str, host: HostNetwork) -> str:
     """Return a bridge name that fits Linux's length limit and does not clash with a NIC or Linux bridge."""
-    # Allow the name of an existing Open vSwitch bridge, because an earlier `apply` may have created it.
+    # Do not count Open vSwitch bridges as name clashes, because they may belong to this topology.
     used = {interface.name for interface in host.interfaces if interface.kind not in ("openvswitch", "tun")}
     name = f"br-{topology}"
     if len(name) <= IFNAME_MAX and name not in used:

@@ -32,7 +32,11 @@ class UplinkChoice:
     shared: bool = False
     """True if the host also uses the uplink's device for its own traffic."""
     userspace: bool = False
-    """True if the bridge must use the userspace datapath, so that the NIC keeps the host's addresses."""
+    """True if the bridge must use the userspace datapath.
+
+    Unlike the kernel datapath, the userspace datapath lets the host keep using its IP addresses on the uplink
+    NIC.
+    """
     lan_device: str = ""
     """The name of the host's device that has an IP address on the same LAN as the uplink, if known."""
     check: str = ""
@@ -49,12 +53,12 @@ def choose_uplink(request: Request, host: HostNetwork) -> UplinkChoice | None:
         return _check_requested_device(request.interface, request.template, host)
     usable = [interface for interface in host.interfaces if not obstacle(interface, host)]
     free = [interface for interface in usable if _is_free(interface, request.template, host)]
-    # Prefer a free veth device that leads to a Linux bridge, because it was probably meant as an uplink.
-    # The second choice for the uplink is a bond or a physical NIC.
+    # Prefer an unused veth connected to a Linux bridge: the user probably created it as an uplink.
+    # If no veth is connected to a Linux bridge, prefer a bond or a physical NIC.
     free.sort(key=lambda nic: (nic.state is not LinkState.UP, not nic.peer, nic.kind == "veth", nic.name))
     if free and (free[0].state is LinkState.UP or request.template is not Template.NAT):
         return _build_choice(free[0], request.template, host, proposed=True)
-    # Overlay tunnels use the NIC that has the default route, so do not propose that NIC as the uplink.
+    # In an overlay, the tunnels need the host's main NIC, so do not offer it as the uplink.
     if request.template is Template.OVERLAY:
         return None
     for route in host.default_routes:
