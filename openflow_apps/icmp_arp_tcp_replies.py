@@ -62,10 +62,10 @@ def reject(frame: bytes) -> bytes | None:
 
 
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
-    """Return one empty TCP ACK for each direction of the connection that `frame` belongs to.
+    """Return two empty TCP ACKs: one from the receiver of `frame`, and one from its sender.
 
-    The first ACK acknowledges `frame`. It advertises the maximum window, because the real window is unknown.
-    Return None if `frame` has the SYN, FIN or RST flag.
+    The receiver's window size is unknown, so the first ACK uses the maximum. Return None if `frame` has the
+    SYN, FIN or RST flag.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not packet.first or len(packet.payload) < 20:
@@ -82,9 +82,10 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
 
 
 def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
-    """Return an empty TCP ACK that replies to `frame` without acknowledging its data.
+    """Return an empty TCP ACK that is addressed to the sender of `frame`.
 
-    `older` is subtracted from the acknowledgement number. Return None if `frame` has the SYN or RST flag.
+    The acknowledgement number is the sequence number of `frame` minus `older`. Return None if `frame` has the
+    SYN or RST flag.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:

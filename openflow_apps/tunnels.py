@@ -1,11 +1,12 @@
 """The flows that terminate VXLAN and Geneve tunnels on the underlay bridge.
 
-The underlay bridge contains the NIC that leads to the other hosts. Open vSwitch decapsulates packets and
-learns neighbours only at a local port with an IP address. The flows therefore send tunnel packets, ARP and
-neighbour advertisements to the bridge's local port. They drop the remaining frames, because the kernel
-receives its own copy from the NIC.
+The underlay bridge contains the NIC that connects this host to the other hosts. The flows send tunnel
+packets, ARP and neighbour advertisements to the bridge's LOCAL port. Open vSwitch can decapsulate packets and
+learn neighbours only at that port, because it has the IP address.
 
-All other bridges drop forged tunnel packets. See `features/tunnels/forged_packets.py`.
+The flows drop all other frames. The kernel still receives those frames directly from the NIC.
+
+On the remaining bridges, this app drops forged tunnel packets. See `features/tunnels/forged_packets.py`.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ TUNNEL = 100
 FORGED = 200
 """The priority of the flows that drop forged tunnel packets.
 
-They override normal forwarding in table output.
+It is higher than the priority of the normal forwarding flows in table `output`.
 """
 
 _OUT = Template(UNDERLAY, TUNNEL, {IN_PORT: OFPP_LOCAL}, [output(Var("port"))])

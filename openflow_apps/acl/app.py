@@ -57,9 +57,10 @@ def _allow_all_flows(number: int, owner: Owner, covers_in: bool, covers_out: boo
 
 
 def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
-    """Split the flows of a port's ACLs into groups that can be recompiled separately.
+    """Yield the flows of a port's ACLs in groups, so that only changed rules are compiled again.
 
-    Each rule has its own group. One more group allows the traffic of any direction that has no rules.
+    Each rule has its own group. An extra group holds the flows that allow all traffic if there are no inbound
+    rules or no outbound rules.
     """
     number = acl_set.number
     yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _allow_all_flows)

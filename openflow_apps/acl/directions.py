@@ -69,9 +69,10 @@ From highest to lowest, the flows match:
 
 REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
 REVOKED, REFUSED_WITH_REPLY, REFUSED, WITH_HELPER, ALLOWED = 100, 95, 90, 81, 80
-"""The flow priorities in tables commit_from and commit_to, which enforce the ACL verdict.
+"""The priorities of the flows that pass or drop a packet after the ACL rules have checked it.
 
-A name that ends in `_WITH_REPLY` is for flows that send a TCP reset or an ICMP error to the sender.
+The flows are in tables commit_from and commit_to. The suffix `_WITH_REPLY` means that the sender of a dropped
+packet gets a TCP reset or an ICMP error.
 """
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
@@ -85,12 +86,15 @@ LATER_FRAGMENT = (2, 2)
 """The ip_frag value and mask that match every fragment except the first. See ovs-fields(7)."""
 
 ENDED_MARK = Bits(f.CT_MARK, 0, 1, "ct_mark")
-"""The ct_mark bit that blocks a connection after an ACL has denied a packet from its initiator."""
+"""The ct_mark bit that marks a connection as blocked.
+
+The bit is set when an ACL denies a packet from the connection's client.
+"""
 
 OPENER_MARK = Bits(f.CT_MARK, 1, 1, "ct_mark")
-"""The ct_mark bit for outbound connections, which the local interface opened.
+"""The ct_mark bit that marks a connection as outbound.
 
-After a live migration, ct_state does not show a packet's direction, so the flows use this bit instead. See
+The bit is needed because the direction in ct_state is unreliable after a live migration. See
 `openflow_apps/conntrack/transferred_connections.py`.
 """
 
@@ -128,7 +132,8 @@ class Direction:
         }
         """The flow templates that send an interface's packets through conntrack and then to its ACLs.
 
-        The dictionary key says whether any ACL rules apply. If rules apply, non-IP frames are dropped.
+        Use the key True if the interface has ACL rules for this direction. The templates under that key also
+        drop non-IP frames.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
@@ -149,10 +154,10 @@ class Direction:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
     def _untracked_icmp_templates(self) -> Iterator[Template]:
-        """Yield the flow templates that send untrackable ICMP types straight to the ACL rules.
+        """Yield the flow templates that skip conntrack for the ICMP types that it cannot track.
 
-        A flooded packet is checked once for each receiver. The inbound flows therefore clear the verdict
-        first, so that one receiver's verdict does not affect the next receiver.
+        The inbound flows also reset the result of the previous ACL check. Otherwise, a flooded packet that
+        one port denies would also be denied on the next port.
         """
         reset_verdict = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
         for protocol, icmp_types in UNFOLLOWED.items():
@@ -179,9 +184,9 @@ class Direction:
             yield Template(self.acl, REPLY - 2, later, goto=self.commit)
 
     def _commit_templates(self) -> Iterator[Template]:
-        """Yield the flow templates that record the ACL verdict in conntrack.
+        """Yield the flow templates that add allowed connections to conntrack.
 
-        The flows commit allowed connections. After a rule change, they block or unblock open connections.
+        The flows also block or unblock an existing connection if the ACL rules have changed.
         """
         established: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (0, 1)}
         ended: Match = {f.CT_STATE: _match_flags(EST), f.CT_MARK: (1, 1)}
@@ -244,7 +249,7 @@ class Direction:
             yield template(mark)
 
     def states(self, mark: int) -> Iterator[Flow]:
-        """Yield the flows that decide by connection state, and the flow that denies packets by default."""
+        """Yield the ACL flows that match on the conntrack state, and the default deny flow."""
         return (template(mark) for template in self._states)
 
     def open(self, number: int, mark: int) -> Iterator[Flow]:
@@ -259,7 +264,8 @@ class Direction:
     def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
         """Return the flows of one ACL rule.
 
-        Interfaces with the same list of ACLs share these flows. `number` is the ID of that list.
+        `number` identifies the set of ACLs that contains the rule. All interfaces with the same ACLs share
+        the flows.
         """
         return flows_of_rule(self.side, rule, number)
 

@@ -1,11 +1,11 @@
 """Apply an endpoint's ACLs to the ping replies that it receives from its gateway.
 
-The switch builds a reply by rewriting the request. A register records whether conntrack tracked the request,
-and the ACL flows check that register for the reply.
+The switch builds a ping reply by rewriting the request. The Linux datapath cannot rewrite ICMP fields, so
+ovs-vswitchd does this work. ovs-vswitchd runs each action separately, and loses the result of a `ct` action
+(dpif_execute_with_help in lib/dpif.c).
 
-The reply itself cannot pass through conntrack. Linux cannot rewrite ICMP fields, so ovs-vswitchd handles the
-packet and runs each action separately (dpif_execute_with_help in lib/dpif.c). The result of a `ct` action
-would be lost.
+The reply therefore skips conntrack. Instead, the switch notes in a register that conntrack has accepted the
+request. The ACL flows allow the reply if that register is set.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _REPLIES: tuple[Match, ...] = tuple(
     }
     for version, protocol, kind in ((4, f.PROTO_ICMP, 0), (6, f.PROTO_ICMPV6, 129))
 )
-"""The matches for ping replies from a gateway. These replies are recognised by having skipped conntrack."""
+"""The OpenFlow matches for a gateway's ping replies, which do not pass through conntrack."""
 
 # The flows for ping replies have a priority below stateless ACL rules and above stateful ACL rules.
 _ECHO_REPLY_TEMPLATES = [
@@ -50,27 +50,28 @@ _ECHO_REPLY_TEMPLATES = [
 
 
 def record_commit_action() -> Action:
-    """Return the action that flags a packet as committed to conntrack.
+    """Return the action that notes in a register that the packet was committed to conntrack.
 
-    If the packet is a ping to the gateway, the flag lets the reply pass the ACLs.
+    The ACL flows read the register to decide whether to allow a gateway's ping reply.
     """
     return load(_COMMITTED_NOW, 1)
 
 
 def clear_connection_state() -> list[Action]:
-    """Return the actions that clear the connection state of an echo request.
+    """Return the actions that clear the conntrack state of a ping request.
 
-    The actions first record in a register whether conntrack already knew the connection.
+    The actions first save the connection's "committed" bit in a register, because the ACL check of the reply
+    needs that bit.
     """
     return [move(COMMITTED_MARK, _COMMITTED_BEFORE), ct_clear()]
 
 
 def echo_reply_flows(mark: int) -> Iterator[Flow]:
-    """Yield the flows that allow a gateway's echo reply only if conntrack knows the connection."""
+    """Yield the flows that allow a gateway's ping reply only if conntrack has recorded the request."""
     return (template(mark) for template in _ECHO_REPLY_TEMPLATES)
 
 
 def allow_echo_replies(number: int, mark: int) -> Flow:
-    """Return the flow that lets a gateway's ping replies reach ports whose ACLs have no inbound rules."""
+    """Return the flow that allows a gateway's ping replies if a port has no inbound ACL rules."""
     match: Match = {ACL_SET: number, f.CT_STATE: UNTRACKED}
     return flow(ACL_TO, INVALID + 1, match, goto=NEXT, cookie=mark)

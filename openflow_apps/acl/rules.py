@@ -23,23 +23,23 @@ from vswitchctl.pipeline.registers import ACL_SET, DENIED, PUNT_RULE, REJECTED, 
 from vswitchctl.pipeline.tables import Table
 
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
-"""The flow priorities in tables acl_from and acl_to.
+"""The flow priorities in the ACL tables acl_from and acl_to.
 
-Stateless rules are checked first, then the connection state, and then stateful rules. The lowest priority,
-`OPEN`, allows all traffic if there are no rules.
+The switch checks the stateless rules first, then the conntrack state, and then the stateful rules. `OPEN` is
+for the flow that allows all traffic if there are no rules.
 
-Each rule has its own priority, counting down from `STATELESS` or `STATEFUL`. There is room for 32 ACLs with
-1000 rules each.
+A rule's priority is `STATELESS` or `STATEFUL` minus the rule's position. There is room for 32 ACLs with 1000
+rules each.
 """
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
 """The flag bits of the field ct_state. See ovs-fields(7)."""
 
 COMMITTED_MARK = Bits(f.CT_MARK, 4, 1, "ct_mark")
-"""This bit of ct_mark is set when a connection is committed.
+"""The ct_mark bit that is set when a connection is committed to conntrack.
 
-A UDP connection without a reply keeps the state +new. The bit ensures that such a connection is logged only
-once.
+The bit ensures that a new connection is logged only once. The state +new is not enough, because all packets
+of a UDP connection have that state until a reply arrives.
 """
 
 FAMILIES = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
@@ -53,9 +53,9 @@ VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
         *(f.CONJ_ID, f.CT_TP_DST, *PORTS.values()),
     )
 )
-"""The match fields in which the flows of one ACL rule differ, such as addresses and TCP ports.
+"""The match fields that are variables in an ACL flow template, such as addresses and TCP ports.
 
-The rest of each flow is identical, so it is built only once, as a template.
+The flows of one rule can share a template if they differ only in these fields.
 """
 
 
@@ -73,8 +73,8 @@ _DENY, _REJECT, _NAME_RULE = load(DENIED, 1), load(REJECTED, 1), load(PUNT_RULE,
 class RuleTables(NamedTuple):
     """The OpenFlow tables that inbound or outbound ACL rules use.
 
-    `peer` maps an IP version to the packet field that holds the remote address. The key 0 stands for MAC
-    addresses.
+    `peer` holds the packet fields for the remote address. Its keys are 4 for IPv4, 6 for IPv6 and 0 for
+    Ethernet.
     """
 
     acl: Table
@@ -84,9 +84,10 @@ class RuleTables(NamedTuple):
 
 
 class _Terms(NamedTuple):
-    """An ACL rule's addresses or port numbers that share one mask, such as all its /24 prefixes.
+    """A group of addresses or port numbers from one ACL rule that all have the same mask.
 
-    Each value becomes one flow. `field` is the packet field to match, or None if the rule accepts any value.
+    For example, the /24 prefixes of a rule form one group. Each value becomes one flow that matches on
+    `field`. If the rule accepts any value, `field` is None.
     """
 
     match: Match
@@ -97,8 +98,8 @@ class _Terms(NamedTuple):
 def flows_of_rule(side: RuleTables, rule: AclRule, number: int) -> Iterator[Entry]:
     """Yield the flows of an ACL rule.
 
-    A rule with several peers and several ports uses a conjunctive match. Any other rule has one flow for each
-    pair of a peer and a port.
+    A rule normally needs one flow for each combination of a remote address and a port. If a rule has both
+    several addresses and several ports, it uses Open vSwitch's `conjunction` action instead.
     """
     writer = _RuleFlowBuilder(side, rule, number)
     for family in rule.families_apart:
@@ -123,7 +124,7 @@ def _count_values(some: Iterable[_Terms]) -> int:
 
 
 def _match_first_value(terms: _Terms) -> Match:
-    """Return the OpenFlow match for the first of the given addresses or port numbers."""
+    """Return an OpenFlow match for the first address or port number in `terms`."""
     if terms.field is None:
         return terms.match
     _, mask = cast("tuple[int, int]", terms.match[terms.field])
@@ -144,7 +145,7 @@ class _RuleFlowBuilder:
     def verdict(self, base: Match, terms: _Terms) -> Iterator[Entry]:
         """Yield the flows that allow, deny or reject traffic for the given addresses or port numbers.
 
-        If the rule logs only new connections, the first packet of a connection gets a separate flow.
+        If the rule logs new connections, an extra flow logs the first packet of each connection.
         """
         match = {**base, **terms.match}
         if self._rule.logs_opening:

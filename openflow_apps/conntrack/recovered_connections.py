@@ -41,15 +41,16 @@ from vswitchctl.pipeline.tables import (
 )
 
 DROP_SILENTLY, RULES_CHECKED, FORGOTTEN = 132, 131, 130
-"""The priorities of the flows that start to recover a lost TCP connection.
+"""The priorities of the flows that detect TCP connections that are missing from conntrack.
 
-In tables commit_from and commit_to, these flows override the flows that drop denied packets.
+The flows are in tables commit_from and commit_to. They override the flows that drop denied packets.
 """
 
 RESET, CONFIRMED = 83, 82
-"""The flow priorities for the RST or ACK with which a TCP client replies to a recovery probe.
+"""The priorities of the flows that handle a TCP client's reply (RST or ACK) to a probe.
 
-In tables commit_from and commit_to, these flows override the normal flows for allowed packets.
+The probe tests whether a connection still exists. The flows override the normal flows for allowed packets in
+tables commit_from and commit_to.
 """
 
 LOST, ALREADY_TRACKED = 111, 110
@@ -62,13 +63,18 @@ MARKS = Bits(f.CT_MARK, 0, 7, "ct_mark")
 """The bits of ct_mark that the ACL and conntrack flows use."""
 
 UNCONFIRMED_MARK = ENDED | ASKED
-"""The ct_mark value that blocks a recovered TCP connection until its client replies to a probe."""
+"""The ct_mark value of a TCP connection that was restored in conntrack but is still blocked.
+
+The connection is unblocked when its client replies to a probe.
+"""
 
 PROBE_SEQUENCE_OFFSET = 1 << 28
-"""The amount by which a probe's TCP sequence number is lowered, so that the client replies with an ACK.
+"""The offset that is subtracted from the TCP sequence number of a probe.
 
-The offset must exceed the client's TCP window. Real windows are a few MiB, although RFC 7323 section 2.3
-allows 1 GiB. The offset may be subtracted twice, and the total must stay below 2^31 to avoid wraparound.
+A client replies with an ACK if a segment lies outside its TCP window, so the offset must be larger than the
+window. Real windows are a few MiB, although RFC 7323 section 2.3 allows 1 GiB.
+
+The offset may be subtracted twice. To avoid wraparound, it must therefore be less than 2^30.
 """
 
 _FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
@@ -118,9 +124,9 @@ class Stage(NamedTuple):
             )
 
     def _committing(self) -> Iterator[Template]:
-        """Yield the flow templates that recreate the missing conntrack entry of a TCP connection.
+        """Yield the flow templates that recreate a TCP connection's conntrack entry if it is missing.
 
-        The connection stays blocked until its client replies to a probe. An existing entry is not changed.
+        The new entry blocks traffic until the client confirms that the connection still exists.
         """
         mark = UNCONFIRMED_MARK | KNOWN | (0 if self.inbound else FROM_PORT)
         rejected = move(REJECTED, Bits(f.CT_MARK, TOLD.bit_length() - 1, 1, "ct_mark"))
@@ -133,7 +139,7 @@ class Stage(NamedTuple):
         yield Template(self.set, ALREADY_TRACKED, unknown)
 
     def unanswered(self) -> Iterator[Template]:
-        """Yield the flow template that blocks a TCP server's segments during connection recovery."""
+        """Yield the flow template that blocks a TCP server's packets until its client replies to a probe."""
         unconfirmed_reply: Match = {f.CT_STATE: (RPL, RPL), f.CT_MARK: (UNCONFIRMED_MARK, UNCONFIRMED_MARK)}
         yield Template(self.acl, ENDED_REPLY + 1, unconfirmed_reply, [load(DENIED, 1)], self.commit)
 
@@ -143,15 +149,15 @@ TO = Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, inbound=True)
 
 
 def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
-    """Start to recover a TCP connection that conntrack has lost.
+    """Start to restore the missing conntrack entry of a TCP connection.
 
-    `packet` is a server segment that the ACLs denied. Simulate a segment from the client, to test whether the
-    ACLs allow the client to open the connection.
+    `packet` comes from the TCP server, and the ACLs have denied it. This function sends a simulated packet
+    from the client through the ACLs. The result shows whether the client may open the connection.
     """
     opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
     if opening is None:
         return
-    # The denied segment came from the TCP server, so the client is remote if the segment was outbound.
+    # `packet` comes from the TCP server. If `packet` is outbound, the client is the remote side.
     from_peer = packet.table == COMMIT_FROM.id
     port = packet.in_port if from_peer else packet.register(OUT_PORT)
     registers = {bits: packet.register(bits) for bits in (NETWORK, ZONE, REJECTED)} | {ASKING: 1}
@@ -165,9 +171,9 @@ def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def probe_client(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send a probe that checks whether the client still has a TCP connection that conntrack lost.
+    """Send a probe to a TCP client to check whether its connection is still open.
 
-    If the ACL rules allow neither side to open the connection, send a reset to the server instead.
+    If the ACL rules forbid the connection, send a TCP reset to the server instead.
     """
     segment = build_reverse_segment(packet.data)
     denied, to_peer = packet.register(DENIED), packet.table == COMMIT_TO.id

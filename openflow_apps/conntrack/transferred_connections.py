@@ -41,27 +41,26 @@ MARKS = Bits(f.CT_MARK, 0, 4, "ct_mark")
 """The ct_mark bits that are overwritten when a migrated VM's connection is recreated in conntrack."""
 
 ALLOW_TRANSFERRED, DROP_TRANSFERRED = 32995, 32994
-"""The flow priorities in tables acl_from and acl_to for the connections of a migrated VM.
+"""The priorities of the ACL flows that handle the existing connections of a migrated VM.
 
-They are below the stateless rules, and above the flows that match the connection state.
+The switch checks these flows after the stateless rules, and before the normal flows for the conntrack state.
 """
 
 CONFIRM = 70
 """The priority of the flow that notifies the daemon when a migrated VM's connection is recreated."""
 
 NOT_RELATED = (0, 4)
-"""The ct_state value and mask that exclude related packets, such as ICMP errors.
+"""The ct_state value and mask for -rel, which excludes related packets such as ICMP errors.
 
-An ICMP error shares the ct_mark of its TCP connection. Handling the error like a TCP segment would break the
-connection.
+An ICMP error has the same ct_mark as the TCP connection that caused it. Without -rel, the flows would mistake
+the error for a TCP segment and break the connection.
 """
 
 
 class Stage(NamedTuple):
     """The ACL tables for either inbound or outbound packets.
 
-    `opener` is a ct_mark value that says which side opened a connection: the VM (outbound) or its peer
-    (inbound).
+    `opener` is the ct_mark value of the connections that were opened in this direction.
     """
 
     set: Table
@@ -73,21 +72,22 @@ class Stage(NamedTuple):
     def renewing(self) -> Iterator[Template]:
         """Yield the flow templates that let a VM's TCP connections continue after a live migration.
 
-        The client's next packet recreates the conntrack entry. Until then, only the server's packets pass.
+        The flows recreate a connection's conntrack entry when the TCP client sends its next packet. The TCP
+        server can keep sending in the meantime.
         """
         zone: Match = {ZONE: Var("zone"), f.CT_STATE: NOT_RELATED}
         mask = CARRIED | FROM_PORT
-        # Run ct_clear, or Open vSwitch reuses the old conntrack entry (set_cached_conn in lib/conntrack.c).
+        # Without ct_clear, Open vSwitch reuses the old conntrack entry (set_cached_conn in lib/conntrack.c).
         # The ct_clear action takes effect only if a ct action follows it.
-        # Commit a copy of the packet, so that the original packet can look up the new conntrack entry.
+        # A clone of the packet creates the new conntrack entry, and the original packet then looks it up.
         force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):
             opening: Match = {**zone, f.ETH_TYPE: ip, f.IP_FRAG: 0, f.CT_MARK: (CARRIED | self.opener, mask)}
             yield Template(self.acl, ALLOW_TRANSFERRED, opening, renew)
         reply: Match = {**zone, f.CT_MARK: (CARRIED | self.opener ^ FROM_PORT, mask | ENDED)}
-        # Conntrack usually flags the replies of a freshly migrated VM as invalid.
-        # Clear the invalid flag, or the packet would also count as invalid in the next conntrack zone.
+        # Just after a VM has migrated, conntrack usually marks the VM's replies as invalid.
+        # Clear the conntrack state, so that later conntrack lookups do not inherit the "invalid" flag.
         yield Template(
             self.acl, ALLOW_TRANSFERRED, reply, [ct_clear()] if self.next is GATEWAY else [], goto=self.next
         )
@@ -118,9 +118,10 @@ def confirming(port: PortAcl) -> Iterator[Flow]:
 
 
 def confirm_connection(packet: PacketIn) -> Iterator[PacketOut]:
-    """Make conntrack treat a migrated TCP connection as established.
+    """Make conntrack treat a TCP connection of a migrated VM as established.
 
-    Simulate one ACK from each side. Neither ACK leaves the switch.
+    This function sends conntrack one simulated ACK from the client and one from the server. Neither ACK
+    leaves the switch.
     """
     segments = acknowledgements(packet.data)
     if segments is not None:

@@ -1,9 +1,9 @@
-"""The flows between endpoints and the DHCP and DNS service (dnsmasq) on their bridge.
+"""The flows that connect endpoints to dnsmasq, the DHCP and DNS server on their bridge.
 
-This traffic never leaves the bridge, so dnsmasq can use the same MAC address on every bridge.
+The traffic of dnsmasq never leaves the bridge, so dnsmasq can use the same MAC address on every bridge.
 
-The traffic also bypasses ACLs. To prevent abuse as a route around the ACLs, dnsmasq's network namespace may
-send only from its own IP addresses.
+ACLs do not apply to this traffic. The server may send only from its own IP addresses, so that endpoints
+cannot use it as a router to bypass their ACLs.
 """
 
 from __future__ import annotations
@@ -71,7 +71,8 @@ _FROM_OWN_ADDRESS = {
     version: Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **ip, field: Var("address")}, goto=NEXT)
     for version, ip, field in ((4, _V4, f.IPV4_SRC), (6, _V6, f.IPV6_SRC))
 }
-# Allow the source address ::, which duplicate address detection needs and Linux never forwards.
+# Allow the unspecified IPv6 source address (::), because duplicate address detection uses it.
+# Allowing the unspecified address is safe, because Linux never forwards packets from it.
 _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ARP}, goto=NEXT),
     Template(SOURCE_ADDRESS, OWN_SOURCE, {**_FROM_PORT, **_ICMPV6, f.IPV6_SRC: 0}, goto=NEXT),
@@ -81,8 +82,9 @@ _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_V4, f.IP_PROTO: f.PROTO_ICMP, f.ICMP_TYPE: 3}),
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_ICMPV6, f.ICMPV6_TYPE: 1}),
 )
-# The DHCP service receives every DHCP request, regardless of the destination address.
-# Rewrite DHCPv4 requests as broadcasts, because Linux drops unicasts from 0.0.0.0 or to an old server IP.
+# Send every DHCP request to the DHCP service, regardless of the destination address.
+# Turn DHCPv4 requests into broadcasts, so that Linux always accepts them.
+# Linux would drop a unicast DHCP request from 0.0.0.0, or to an outdated server address.
 _CLIENTS = {
     4: [
         _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
@@ -110,7 +112,7 @@ _TO_OWN_ADDRESS = {
     ],
     6: [_to_service_template({**_V6, f.IPV6_DST: Var("address")}), _SOLICITED],
 }
-# The DHCP service sends the router advertisements, so clients use its MAC address as their next hop.
+# Clients mistake the DHCP service for their router, because it sends the router advertisements.
 # If a client uses the DHCP service as its router, redirect the packets to the real gateway.
 _ROUTED = Template(
     ARP_ND,
@@ -119,9 +121,10 @@ _ROUTED = Template(
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
-# The DHCP service sends neighbour solicitations from the gateway's IP address.
-# A client may send its neighbour advertisement to the MAC address of the DHCP service or of the gateway.
-# Deliver link-local neighbour advertisements to the DHCP service, because the gateway never requests them.
+# The DHCP service uses the gateway's IP address as the source of its neighbour solicitations.
+# A neighbour advertisement for the DHCP service may therefore arrive at the gateway's MAC address.
+# Redirect the neighbour advertisements for link-local addresses to the DHCP service.
+# The gateway itself never resolves a client's link-local address.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""

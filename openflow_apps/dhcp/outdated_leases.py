@@ -1,8 +1,10 @@
 """Let an endpoint reach its DHCP server after its assigned IPv4 address has changed.
 
-The endpoint renews its lease from the old address (RFC 2131 section 4.4.5), which port security now blocks.
-The renewal must reach the server, because only a refusal makes the endpoint request a new address. The flows
-never forward a packet with the old address as its source.
+The endpoint tries to renew its lease from the old address (RFC 2131 section 4.4.5). Port security would drop
+that request. However, the endpoint requests a new address only after the server has refused the renewal.
+
+These flows therefore deliver the request to the server. They first replace the old source address with
+0.0.0.0.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ These flows override the port security flows that drop spoofed packets.
 
 _BROADCAST = 0xFFFFFFFFFFFF
 
-# Rewrite the source of a DHCP renewal to 0.0.0.0, which port security allows for every DHCP client.
+# Set the source address of a DHCP renewal to 0.0.0.0, so that the packet passes port security.
 _RENEWAL = Template(
     SOURCE_ADDRESS,
     RENEWAL,
@@ -45,9 +47,9 @@ _RENEWAL = Template(
 
 
 def _arp_reply(match: Match) -> Template:
-    """Return a flow template that replies to an ARP request that port security would otherwise drop.
+    """Return a flow template that replies to ARP requests on behalf of the DHCP server.
 
-    Only the sender of the request receives the reply.
+    Without this flow, port security would drop the requests. The reply goes only to the requesting client.
     """
     return Template(
         PORT_SECURITY,
@@ -71,7 +73,8 @@ def _arp_reply(match: Match) -> Template:
 # Reply to ARP requests for the DHCP server, because a client needs its MAC address to renew a lease.
 _RESOLVE_SERVER = _arp_reply({f.ETH_DST: _BROADCAST, f.ARP_TPA: Var("address")})
 # After a subnet change, a client still sends ARP requests for the DHCP server's old IP address.
-# Match the DHCP server's MAC address, because clients refresh ARP by unicast (RFC 1122 section 2.3.2.1).
+# A client refreshes its ARP cache with unicast requests (RFC 1122 section 2.3.2.1).
+# Reply to ARP requests that are sent to the DHCP server's MAC address, for any target IP address.
 _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})
 
 
@@ -88,6 +91,6 @@ def renewal_flows(bridge: Owner, service: SwitchService) -> Iterator[Flow]:
     yield _RENEWAL(mark, network=service.tag)
     for address, mac in server_macs.items():
         yield _RESOLVE_SERVER(mark, **shared, mac=mac, address=address)
-    # The DHCP service and the gateway can share an IP address, so accept the MAC addresses of both.
+    # A client may reach the DHCP server at the gateway's MAC address or at the server's own MAC address.
     for mac in sorted({service.mac, *server_macs.values()}):
         yield _CONFIRM_SERVER(mark, **shared, mac=mac)

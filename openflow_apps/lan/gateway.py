@@ -39,10 +39,10 @@ CCM_DESTINATION = 0x012320000030
 """The destination MAC address of extended CFM heartbeats (eth_addr_ccm_x in lib/cfm.h of Open vSwitch)."""
 
 HEARTBEAT, STRAY, ARP_OR_ND, TO_GATEWAY, DEFAULT = 130, 120, 110, 100, 0
-"""The flow priorities in table lan_from.
+"""The flow priorities in table lan_from, which receives frames from a physical LAN.
 
-From highest to lowest, the flows match monitored heartbeats, other heartbeats, ARP and neighbour discovery,
-frames to the gateway's MAC addresses, and all other frames.
+`HEARTBEAT` is for the CFM heartbeats that this host expects. `STRAY` is for dropping all other CFM
+heartbeats.
 """
 
 ANNOUNCED, REQUEST, REPLY, FROM_GATEWAY, PLAIN = 130, 120, 110, 100, 0
@@ -77,7 +77,7 @@ _TO_LOCAL_GATEWAY = {
     )
     for after in (CT_FROM, QOS_FROM)
 }
-# A frame for the gateway reaches all hosts if the physical switch has aged out the gateway's MAC address.
+# A physical switch floods frames for the gateway if it has forgotten the gateway's MAC address.
 # Standby hosts drop frames for the gateway's shared MAC address, so that only the active host routes them.
 _DROP_ON_STANDBY = Template(LAN_FROM, TO_GATEWAY, {**_IN, f.ETH_DST: Var("gateway")})
 _DROP_REQUEST = {
@@ -98,8 +98,9 @@ _DROP_REQUEST = {
         {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
     ),
 }
-# Drop other hosts' neighbour advertisements for the gateway, so that endpoints keep their local gateway.
-# Gratuitous ARP needs no separate flow, because it is handled like any ARP request for the gateway.
+# Drop the neighbour advertisements in which another host announces the gateway's IP address.
+# Each endpoint must keep using the gateway on its own host.
+# For IPv4, the flows that handle ARP requests for the gateway also handle gratuitous ARP.
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
     ARP_OR_ND,
@@ -158,7 +159,8 @@ _ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
 # ARP requests and neighbour solicitations on the LAN must not come from the gateway's IP address.
-# Send ARP requests from 0.0.0.0, which all operating systems reply to (ARP probe, RFC 5227 section 1.1).
+# Send ARP requests as ARP probes, which have the sender address 0.0.0.0 (RFC 5227 section 1.1).
+# All operating systems reply to ARP probes.
 # Send neighbour solicitations from a link-local address instead of the gateway's address.
 _PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(

@@ -44,13 +44,15 @@ TOKEN_SIZE: Final = 8
 _PAYLOAD: Final = b"\0\0\1\0\0\0vswitchctl: VLAN probe"
 """The payload of a VLAN probe.
 
-It is a reply message of the Configuration Testing Protocol, so LAN devices do not respond to it.
+The payload uses the Ethernet Configuration Testing Protocol. Its message type is "reply", so that other
+devices on the LAN do not respond.
 """
 
 _ARRIVING: Match = {IN_PORT: Var("port"), ETH_TYPE: LOOPBACK}
 _ANY_PROBE: Match = {ETH_TYPE: LOOPBACK, ETH_DST: (PROBER, _BOTH_PREFIXES)}
 
-# Check the source MAC prefix, so that a forged probe cannot make two uplinks reply to each other forever.
+# Reply only if the source MAC address has the prefix of a probe sender.
+# Without a source check, one forged probe could bounce between two uplinks forever.
 _REQUEST = Template(
     CLASSIFY,
     OWN,
@@ -80,7 +82,7 @@ def request(port: int, vid: int | None, station: int, peer_station: int, token: 
 
 
 def local_probe(token: bytes) -> PacketOut:
-    """Return a probe that the local switch sends straight back, to test that packet-ins reach the daemon."""
+    """Return a test packet that checks whether the local switch can send packets to the daemon."""
     return PacketOut(request(0, None, 0, 0, token).data, encoded(punt(Opcode.VLAN_PROBE)))
 
 

@@ -1,16 +1,16 @@
 """The NAT app, which uses conntrack to translate addresses between routers and an outside network.
 
-Outbound packets pass tables nat_out and nat_out_done. Inbound packets pass nat_in and nat_in_done. Traffic
-between two NAT addresses is translated twice.
+Tables nat_out and nat_out_done handle outbound packets. Tables nat_in and nat_in_done handle inbound packets.
+Hairpin traffic passes through both pairs of tables.
 
-Each router has its own conntrack zone, because tenants may use overlapping addresses. A connection keeps its
-first translation even if the NAT rules change.
+Each router has its own conntrack zone, because tenants may use overlapping addresses. Changing the NAT rules
+does not change the translation of an existing connection.
 
-An outbound packet may cross several bridges before it is translated. Those bridges need no NAT flows, because
-the destination MAC address identifies the packet's router and next hop.
+An outbound packet may cross several bridges, but only the bridge that translates it needs NAT flows. That
+bridge finds the packet's router and next hop from the destination MAC address.
 
-If several hosts share the outside LAN, the active gateway host performs source NAT and port forwarding for
-all of them. A floating IP is translated on the host where its VM runs.
+If several hosts are connected to the outside LAN, only the active gateway host performs source NAT and port
+forwarding. A floating IP is translated on the host of its VM.
 """
 
 from __future__ import annotations
@@ -80,16 +80,19 @@ INSIDE_SOURCE = 110
 """The priority of the flow in table nat_in that drops inbound packets with a spoofed inside source."""
 
 NOT_ROUTED = 110
-"""The priority of the flow in table l2_lookup that stops outside packets from entering source NAT."""
+"""The priority of the flow that prevents source NAT for packets from the outside network.
+
+The flow is in table l2_lookup.
+"""
 
 WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
 OUTER, SHARED_WITH_GATEWAY = 132, 395
-"""The flow priorities in table route for packets to a NAT router's outside address.
+"""The priorities of the flows that route packets to the outside address of a NAT router.
 
-`OUTER` is the normal priority. `SHARED_WITH_GATEWAY` applies if NAT uses the gateway's own IP address. This
-priority is higher, because the router would otherwise drop packets for that address.
+`OUTER` is the normal priority. `SHARED_WITH_GATEWAY` is used if the outside address is also the gateway's IP
+address. It overrides the flow that drops packets to the gateway.
 """
 
 NO_TRANSLATION = (0, 0xC0)
@@ -111,20 +114,20 @@ def _lookup_template(sender: Match, /) -> Template:
 
 _LOOKUP = _lookup_template({f.ETH_SRC: Var("gateway")})
 _LOOKUP_FROM_LAN = _lookup_template({})
-# Drop packets from the outside network before they can enter source NAT.
-# If an outside packet entered source NAT, its replies would wrongly be delivered to the inside network.
+# Do not apply source NAT to packets from the outside network. Drop them instead.
+# Source NAT for an outside sender would wrongly direct the replies into the inside network.
 _FROM_OUTSIDE = Template(
     L2_LOOKUP, NOT_ROUTED, {f.IN_PORT: Var("port"), NETWORK: Var("network"), f.ETH_DST: Var("mac")}
 )
 _OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
-# Count the new connections for which source NAT has no free port.
+# Count the new connections that fail because source NAT has run out of ports.
 # Match only new connections, so that invalid packets are not counted as NAT port exhaustion.
 # Only the userspace datapath can count port exhaustion (conn_not_found in Open vSwitch's lib/conntrack.c).
-# Linux drops a packet at once if NAT has no free source port (ovs_ct_commit in net/openvswitch/conntrack.c).
+# The kernel drops a packet at once if NAT has no free port (ovs_ct_commit in net/openvswitch/conntrack.c).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
-# Clear in_port, because a packet from another host must leave through the uplink on which it arrived.
+# Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
 _CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _TO_NEXT_HOP = {
     after: Template(
@@ -144,8 +147,9 @@ _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     """Yield the flows that send a router's outbound packets to source NAT.
 
-    The flows normally require the gateway's MAC address as the source. They skip this check if several hosts
-    share the outside LAN, because each host then uses its own MAC address.
+    The flows normally match only packets from the gateway's MAC address. If several hosts are connected to
+    the outside LAN, each host sends from its own MAC address. In that case, the flows accept any source MAC
+    address.
     """
     mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
@@ -165,8 +169,8 @@ def _address_templates(
 ) -> tuple[Template, ...]:
     """Return the flow templates for a NAT rule that replaces an IP address.
 
-    The template variable `before` is the original address, and `after` is the translated address. Only the
-    bits in `mask` of the original address have to match.
+    The templates have two variables: `before` is the address to match, and `after` is its replacement. `mask`
+    is the bit mask for the match.
     """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
     addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
@@ -188,10 +192,11 @@ def _fill_templates(
 
 
 def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
-    """Yield the source NAT flows, which select a pool address by the last bits of the inside address.
+    """Yield the source NAT flows that map each inside address to a fixed address of the NAT pool.
 
-    RFC 4787 REQ-2 calls this behaviour paired pooling. Conntrack cannot select the address, because the
-    userspace datapath of Open vSwitch 3.1 ignores the flag 'persistent' (nat_range_hash in lib/conntrack.c).
+    The lowest bits of the inside address select the pool address ("paired" pooling, RFC 4787 REQ-2).
+    Conntrack's 'persistent' flag has the same purpose, but the userspace datapath of Open vSwitch 3.1 ignores
+    it (nat_range_hash in lib/conntrack.c).
     """
     templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _available_helpers(router))
     mark = cookie(router.owner, SOURCE_RULE)
@@ -212,14 +217,14 @@ def _outbound_flows(router: SwitchNat) -> Iterator[Flow]:
     if router.answers:
         yield from _forward_reply_flows(router)
     if not router.answers:
-        # A standby host does not count packets for a NAT rule, because the active gateway host does.
+        # Only the active gateway host counts packets in the statistics of a NAT rule.
         yield _OUT_TO_ACTIVE_HOST(cookie(router.owner), router=number)
     elif router.pool is None:
         yield _OUT_KNOWN(mark, router=number, zone=zone)
     else:
         yield from _source_nat(router, router.pool)
         yield _OUT_EXHAUSTED(cookie(router.owner, EXHAUSTED_RULE), router=number)
-    # Each packet must count only once for its NAT rule, so the flows below use a cookie that names no rule.
+    # Omit the NAT rule's number from the cookie, so that the rule's statistics count each packet once.
     mark = cookie(router.owner)
     yield _OUT_FAILED(mark, router=number)
     for address, length in router.prefixes:
@@ -253,8 +258,8 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
             yield flow(ROUTE, priority, match, onward, CT_TO, cookie=mark)
         else:
             yield flow(ROUTE, priority, match, [load(ROUTER, router.router)], NAT_IN, cookie=mark)
-    # Drop packets that arrive from outside with an inside source address.
-    # Hairpin NAT passes the spoofing check, because the source address is already translated.
+    # Drop packets that arrive from the outside network but claim an inside source address.
+    # Hairpin NAT packets are not dropped, because they already have an outside source address here.
     for address, length in router.inside:
         match = {ROUTER: router.router, **IPV4, f.IPV4_SRC: _address_and_mask(address, length)}
         yield flow(NAT_IN, INSIDE_SOURCE, match, cookie=cookie(router.owner, INSIDE_SOURCE_RULE))
@@ -264,7 +269,7 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
         yield from _fill_templates(
             floating, rule, router, before=floating_ip.address, after=floating_ip.inner
         )
-    # Drop packets for an unassigned floating IP, so that old connections cannot reach its former VM.
+    # Drop packets to an unassigned floating IP, so that they cannot reach the VM that last had the IP.
     for address, number in router.unassigned:
         match = {ROUTER: router.router, **IPV4, f.IPV4_DST: address}
         yield flow(NAT_IN, SINGLE, match, cookie=cookie(router.owner, FLOATING_RULE + number))
@@ -275,11 +280,11 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
-    """Yield the flows that keep a port-forwarded TCP connection working after conntrack has lost it.
+    """Yield the flows that keep a port-forwarded TCP connection alive if its conntrack entry is lost.
 
-    Conntrack treats the inside server's next segment as a new outbound connection. The flows translate its
-    source to the address and port that the client connected to. If several port forwards lead to the same
-    server port, the first port forward applies.
+    Without the entry, the server's next packet looks like a new outbound connection. The flows set that
+    packet's source to the outside address and port, as the client expects. If several port forwarding rules
+    have the same target, the flows use the first rule.
     """
     seen = set[tuple[int, int, int, int]]()
     for forward in router.forwards:
@@ -337,8 +342,8 @@ def _port_forward_flows(router: SwitchNat, forward: ForwardNat) -> Iterator[Flow
         templates = [
             Template(NAT_IN, SINGLE, {**match, destination: ports}, actions) for ports in forward.ports
         ]
-        # The FTP and TFTP helpers need the standard port on both sides of the NAT.
-        # The userspace datapath detects FTP and TFTP by port (get_alg_ctl_type in lib/conntrack.c).
+        # Use an FTP or TFTP conntrack helper only if NAT does not change the server's port.
+        # The userspace datapath recognises FTP and TFTP by port number (get_alg_ctl_type in lib/conntrack.c).
         usable = [helper for helper in helpers if port in (0, helper.port)]
         templates += helper_templates(INBOUND, SINGLE, match, translation, usable)
         yield from _fill_templates(templates, mark, router)
@@ -395,7 +400,7 @@ class Nat:
             yield from _outbound_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
-        # On the active gateway host, route the packets that standby hosts relay to it for NAT.
+        # Standby hosts send packets that need NAT to the active gateway host, which routes them here.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
         for router in active_routers.values():
             yield SEND_TO_ROUTER[4](

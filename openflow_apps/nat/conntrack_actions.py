@@ -12,10 +12,10 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import Table
 
 CLIENT_BITS = 4
-"""The minimum number of bits of a client's source port that are used for load balancing.
+"""The minimum number of source port bits that select a backend server for load balancing.
 
-If a port forward has several servers, these bits select the server. The lowest bit is skipped, because Linux
-prefers even source ports (__inet_hash_connect in net/ipv4/inet_hashtables.c).
+The lowest bit of the port is not used, because Linux clients prefer even source ports (__inet_hash_connect in
+net/ipv4/inet_hashtables.c).
 """
 
 IPV4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
@@ -36,10 +36,10 @@ def translate(translation: Action, after: Table, *, commit: bool = True) -> list
 
 
 def client_shares(forward: ForwardNat, source_port: f.Field) -> Iterator[tuple[Match, Action, int]]:
-    """Balance clients across the servers of a port forward by their source port.
+    """Distribute clients across the backend servers of a port forwarding rule.
 
-    For each group of clients, yield the source port match, the DNAT action and the server's port. The
-    server's port is 0 if the port forward does not change the port.
+    The client's source port selects the server. Yield tuples of (source port match, DNAT action, server
+    port). A server port of 0 means that the destination port is not translated.
     """
     count = len(forward.targets)
     shares = 1 << max(CLIENT_BITS, (count - 1).bit_length()) if count > 1 else 1

@@ -1,15 +1,17 @@
 """Make port forwarding work for fragmented UDP datagrams.
 
-A flow cannot match the UDP port of a fragment, so conntrack first reassembles the datagram. That is enough
-for the kernel datapath.
+A flow cannot match the UDP port of a fragment, so conntrack first reassembles the datagram. The kernel
+datapath needs no further steps.
 
-The userspace datapath splits the datagram again, and only the first fragment can match a port forward.
-However, the last fragment to reach conntrack decides the translation (lib/ipf.c and miniflow_extract in
-lib/flow.c of Open vSwitch).
+The userspace datapath splits the datagram into fragments again. Only the first fragment can match a port
+forwarding rule. However, conntrack uses the NAT action of the fragment that arrives last (lib/ipf.c and
+miniflow_extract in lib/flow.c of Open vSwitch).
 
-Table nat_fragments therefore reorders the fragments in two passes, so that the first fragment arrives last.
-The pass number is stored in pkt_mark. A register would prevent reassembly, because it would give each pass a
-different recirculation ID.
+The fragments therefore pass through table nat_fragments twice. The first pass sends all later fragments to
+conntrack, and the second pass sends the first fragment.
+
+The field pkt_mark identifies the pass. A register cannot be used: the two passes would get different
+recirculation IDs, and reassembly would fail.
 """
 
 from __future__ import annotations
@@ -28,9 +30,9 @@ from vswitchctl.pipeline.registers import ROUTER, ZONE, Bits
 from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_IN_DONE
 
 REASSEMBLE = 90
-"""The priority of the flows in table nat_in that reassemble fragments.
+"""The priority of the flows that reassemble IP fragments in table nat_in.
 
-They rank below the flows for floating IPs, and above the flow for existing connections.
+The switch checks for floating IPs first, then for fragments, and then for existing connections.
 """
 
 HOLD, OTHER_PASS, FORWARD, KNOWN = 120, 110, 100, 50
@@ -66,8 +68,8 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
-    # For a reply or a related packet, conntrack reports the UDP ports of the original connection.
-    # Exclude replies and related packets, so that they never match a port forward by mistake.
+    # Apply port forwarding only to the client's packets, and not to replies or related packets.
+    # A reply could match by mistake, because conntrack reports the UDP ports of the original request.
     original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)

@@ -1,10 +1,10 @@
 """Make FTP and TFTP work through NAT with conntrack helpers (ALGs).
 
-A helper reads a control connection, and lets the negotiated data connection pass.
+A helper inspects the control connection to learn which data connection it must allow.
 
-The flows check that a connection is new before they attach a helper. Linux omits this check (__ovs_ct_lookup
-in net/openvswitch/conntrack.c). Without the check, a reply to a client with source port 21 would be mistaken
-for FTP.
+The flows attach a helper only to new connections. Linux itself would also attach a helper to an existing
+connection (__ovs_ct_lookup in net/openvswitch/conntrack.c). If a client happened to use source port 21, the
+replies to that client would then be mistaken for FTP.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ These flows override the flows that drop untranslated packets.
 """
 
 NEW_UNTRANSLATED, RELATED_UNTRANSLATED = (0x01, 0xD1), (0x04, 0xD4)
-"""The ct_state values and masks for valid packets that NAT has not translated yet.
+"""The ct_state matches for new and for related packets that NAT has not translated yet.
 
-The first pair matches new connections, and the second pair matches related packets. See ovs-fields(7).
+Each match is a (value, mask) pair, and excludes invalid packets. See ovs-fields(7).
 """
 
 _HAS_HELPER = Bits(f.CT_MARK, HELPER_MARK_BIT, 1, "ct_mark")
@@ -83,8 +83,8 @@ def helper_templates(
 def related_flows(mark: int) -> Iterator[Flow]:
     """Yield the flows that apply NAT to related traffic, such as a new FTP data connection.
 
-    The flows commit these packets, because conntrack does not translate them otherwise. The kernel datapath
-    also needs a commit to translate a client's ICMP errors (ovs_ct_nat in net/openvswitch/conntrack.c).
+    Conntrack translates a related connection only if the `ct` action has the commit flag. On the kernel
+    datapath, the same is true for ICMP errors from a client (ovs_ct_nat in net/openvswitch/conntrack.c).
     """
     for _, done, repeated in (OUTBOUND, INBOUND):
         commit = ct(ZONE, table=done, commit=True, translate=translate_as_before())

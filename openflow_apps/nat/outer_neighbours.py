@@ -1,10 +1,11 @@
-"""Deliver packets from a NAT router directly to its neighbours in the outside subnet.
+"""Deliver packets from a NAT router directly to devices in its outside subnet.
 
-A packet for a neighbour is first addressed to the router's next hop. After NAT, these flows replace the
-destination with the neighbour's MAC address. That MAC address comes from the topology file or from ARP.
+By default, the router sends all outbound packets to its next hop. If the destination is in the outside
+subnet, these flows use the destination's own MAC address instead. That address comes from the topology file
+or from ARP.
 
-The switch cannot queue a packet while the daemon resolves an address. A packet for an unresolved neighbour
-therefore goes to the next hop, which may still deliver it.
+The switch cannot queue packets while it waits for an ARP reply. Until the reply arrives, the packets go to
+the next hop, which may be able to deliver them.
 """
 
 from __future__ import annotations
@@ -47,12 +48,13 @@ from vswitchctl.pipeline.tables import (
 )
 
 MAX_NEIGHBOURS = 4096
-"""The number of ARP entries that a bridge is guaranteed to hold for each outside network of NAT."""
+"""The guaranteed number of entries in a bridge's ARP cache for each NAT outside network."""
 
 TO_NEXT_HOP, TO_DECLARED, TO_SUBNET = 80, 70, 60
-"""The flow priorities in table nat_out_done for packets to the directly connected outside subnet.
+"""The priorities of the flows that deliver packets to a NAT router's outside subnet.
 
-They are below the flows for the routers' own addresses, and above the flows for all other packets.
+The flows are in table nat_out_done. They override the default forwarding to the next hop, but not the flows
+for a router's own addresses.
 """
 
 LEARNING, RELAYED = 130, 91
@@ -63,13 +65,13 @@ LEARNING, RELAYED = 130, 91
 """
 
 KNOWN = 100
-"""The priority of the flows in table outer_known, which act on the result of the ARP cache lookup."""
+"""The priority of the flows that forward a packet after the ARP cache lookup (table outer_known)."""
 
 _GATEWAY_ADDRESS, _NEIGHBOUR_ADDRESS = GATEWAY_WORDS[0], NEXT_HOP_WORDS[0]
 _CLEAR_IN_PORT = load(Bits(f.IN_PORT, 0, 32, "in_port"), 0)
 _REQUEST = tenant_punt(Opcode.OUTER_NEIGHBOUR, OUTER_KNOWN)
 
-# Learn a neighbour's port with its MAC address, because frames to a gateway skip normal MAC learning.
+# Also learn the neighbour's switch port, because normal MAC learning ignores frames to a gateway.
 _LEARN = learn_mac(
     OUTER_LEARNED,
     copy_spec(f.ARP_SPA, _NEIGHBOUR_ADDRESS),
@@ -117,10 +119,10 @@ def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
 
 
 def _relay_flow(network: RoutedNetwork) -> Flow:
-    """Return the flow that relays ARP replies to the bridge that performs NAT.
+    """Return the flow that broadcasts ARP replies, so that they reach the bridge that performs NAT.
 
-    The replies are addressed to the gateway, which exists on every bridge. The flow broadcasts them, because
-    they would otherwise stop at the first bridge.
+    The replies are addressed to the gateway, and every bridge acts as that gateway. Without this flow, the
+    first bridge would consume them.
     """
     match: Match = {
         NETWORK: network.tag,
@@ -139,8 +141,8 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
     """
     (network,) = outer.networks
     mark, hops = cookie(network.owner), [hop for nat in nats for hop in nat.hops]
-    # The cookie of the learned ARP entries changes whenever the uplink ports change.
-    # Changing the cookie makes the switch flush its learned ARP entries (delete_learned in ovs-actions(7)).
+    # Derive the cookie from the uplink ports, so that changing an uplink flushes the ARP cache.
+    # The switch deletes learned flows if no learn action uses their cookie (delete_learned, ovs-actions(7)).
     entity = f"{network.owner.entity}/neighbours/{sorted({hop.ofport for hop in hops})}"
     learned = cookie(Owner(network.owner.topology, entity), LEARNED_RULE)
     for subnet, _ in _subnets(network):
@@ -149,7 +151,7 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
             ARP_LEARNED: 0,
             f.ETH_TYPE: f.ETH_TYPE_ARP,
             f.ARP_SPA: subnet,
-            f.ARP_SHA: (0, f.GROUP_BIT),  # RFC 1812 section 3.3.2 forbids learning a group address.
+            f.ARP_SHA: (0, f.GROUP_BIT),  # Never learn a multicast MAC (RFC 1812 section 3.3.2).
         }
         actions = [*_LEARN, load(ARP_LEARNED, 1), resubmit(GATEWAY)]
         yield Template(GATEWAY, LEARNING, match, actions)(mark, learned=learned)
@@ -168,12 +170,12 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
 
 
 def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) -> Iterator[Flow]:
-    """Yield the flows that look up the destination MAC address of a router's packets after source NAT."""
+    """Yield the flows that set the destination MAC address of outbound packets after source NAT."""
     mark = cookie(nat.owner)
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
-        # Skip the neighbour lookup if the packet's final destination is the next hop itself.
+        # A packet to the next hop's own IP address needs no lookup in the outside subnet's ARP cache.
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):

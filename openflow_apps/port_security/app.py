@@ -77,7 +77,11 @@ KNOWN, NO_ADDRESS, SPOOFED, DEFAULT = 100, 90, 50, 0
 """
 
 FROM_RESERVED, FROM_SELF_ASSIGNED = 70, 60
-"""The priorities in table source_address for reserved and for self-assigned link-local addresses."""
+"""The priorities of the flows that check IPv6 link-local sources in table source_address.
+
+`FROM_RESERVED` drops reserved addresses such as fe80::1. `FROM_SELF_ASSIGNED` allows an address that the
+endpoint chose itself.
+"""
 
 _ARP: Match = {ETH_TYPE: ETH_TYPE_ARP}
 _ICMPV6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6}
@@ -87,8 +91,8 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
-# Match the UDP source and destination ports separately, because a rogue DHCP server may vary either port.
-# A normal DHCP reply matches two of these flows, so an offset gives the flows different priorities.
+# Detect a DHCP reply by either UDP port, because a rogue server may use one non-standard port.
+# The number after each match is added to the priority, so that overlapping flows never tie.
 _DHCP: tuple[tuple[Match, int], ...] = (
     ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
     ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
@@ -101,7 +105,7 @@ _ROUTER: tuple[tuple[Match, int], ...] = (
 )
 _GUARDS = [Template(PORT_SECURITY, GUARDED + offset, match) for match, offset in (*_DHCP, *_ROUTER)]
 # Drop neighbour solicitations with malformed options.
-# If Open vSwitch cannot parse ND options, it reports the target and the source link-layer address as zero.
+# Open vSwitch sets nd_target and nd_sll to zero if it cannot parse the options of a solicitation.
 _UNREADABLE = Template(PORT_SECURITY, GUARDED, {**_NS, ND_TARGET: 0})
 _REFUSED = [
     Template(PORT_SECURITY, REFUSED, match)
@@ -137,10 +141,12 @@ RESERVED_LINK_LOCAL = (
 )
 """The link-local addresses that an endpoint must not assign to itself, as (address, mask) pairs.
 
-Windows, macOS and NetworkManager choose random link-local addresses (RFC 7217), which are allowed. Short
-addresses such as fe80::1 are reserved, because administrators assign them to routers. Addresses with ff:fe in
-the middle are reserved, because they are derived from a MAC address (EUI-64, RFC 4291 appendix A). A separate
-flow allows the endpoint's own EUI-64 address.
+The first pair covers short addresses such as fe80::1, which administrators assign to routers.
+
+The second pair covers EUI-64 addresses, which belong to the owner of a MAC address (RFC 4291 appendix A). A
+separate flow allows the endpoint's own EUI-64 address.
+
+Random addresses (RFC 7217) stay allowed, because Windows, macOS and NetworkManager use them.
 """
 
 _SHARED = (*_GUARDS, _UNREADABLE, *_REFUSED)

@@ -57,7 +57,7 @@ Do not change the indexes, because they are part of the OpenFlow meter IDs. Stor
 
 _FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
 _TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
-# Do not flood a frame back to its sender, because it would count against the sender's inbound rate limit.
+# Drop the sender's own copy of a flooded frame before it counts against the inbound rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
@@ -141,9 +141,9 @@ class _PortFlowBuilder:
 def _used_slots(
     rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
 ) -> tuple[int | None, int | None]:
-    """Return the indexes of the first and the second meter that a port's traffic passes.
+    """Return the meter indexes of a port's rate limits, in the order in which the limits apply.
 
-    A port with one rate limit gets (index, None). A port without limits gets (None, None).
+    The result always has two items. It is padded with None if the port has fewer than two limits.
     """
     slots = [slot for limit, slot in ((rate, rate_slot), (packets, packets_slot)) if limit is not None]
     return (slots[0] if slots else None), (slots[1] if len(slots) > 1 else None)

@@ -33,9 +33,9 @@ Documentation/networking/ip-sysctl.rst).
 """
 
 BRIDGE_RATE, MIN_TENANT_RATE = 4000, 100
-"""The tenants of a bridge share `BRIDGE_RATE` packet-ins per second equally.
+"""A bridge's total rate of packet-ins per second, and the minimum rate for each tenant.
 
-Each tenant gets at least `MIN_TENANT_RATE` packet-ins per second.
+The total rate is divided equally among the tenants of the bridge.
 """
 
 
@@ -45,7 +45,7 @@ def share_flows(switch: Switch) -> Iterator[Flow]:
         return
     mark = cookie(switch.owner)
     yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
-    # If a packet arrives through NAT from outside, its packet-in is charged to the destination tenant.
+    # Packet-ins for inbound NAT traffic count against the rate limit of the receiving tenant.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
     meter_ids = _meter_ids(switch.networks)

@@ -23,7 +23,7 @@ from vswitchctl.pipeline.tables import FLOOD, NEXT, STORM, UNKNOWN_STORM
 LIMITED, DEFAULT = 100, 0
 """The flow priorities for rate-limited packets and for all other packets.
 
-The broadcast flow uses `LIMITED` + 1, so that broadcasts do not count against the multicast limit.
+A broadcast also matches the multicast flow, so the broadcast flow has the higher priority `LIMITED` + 1.
 """
 
 BROADCAST = 0xFFFFFFFFFFFF

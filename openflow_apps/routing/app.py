@@ -57,10 +57,9 @@ from vswitchctl.pipeline.tables import (
 )
 
 KNOWN_ADDRESS, TO_GATEWAY_MAC, DEFAULT = 100, 90, 0
-"""The flow priorities in tables gateway and neighbour.
+"""The flow priorities in the OpenFlow tables `gateway` and `neighbour`.
 
-From highest to lowest, the flows match known IP addresses, other frames to a gateway's MAC address, and all
-remaining frames.
+A match on a known IP address overrides a match on only the gateway's MAC address.
 """
 
 ECHO, OWN, TO_MARTIAN, FROM_MARTIAN, EXPIRED, PREFIX, UNROUTABLE = 400, 390, 380, 379, 370, 100, 50
@@ -136,8 +135,9 @@ _SOLICITED = Template(
     ],
     goto=GATEWAY_ND,
 )
-# Drop neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
-# The switch can rewrite the link-layer address option for an ND reply, but cannot add that option.
+# Drop a neighbour solicitation if it has no link-layer address option.
+# Duplicate address detection omits the link-layer address option (RFC 4862 section 5.4.2).
+# The switch builds an ND reply by rewriting the request, and cannot add a missing option.
 _NO_SOURCE = Template(GATEWAY, KNOWN_ADDRESS + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,

@@ -33,22 +33,23 @@ from vswitchctl.pipeline.tables import (
 )
 
 DECLARED, RANGE = 100, 90
-"""The flow priorities in table floating, which looks up the MAC address of a virtual IP.
+"""The priorities of the flows that look up the MAC address of a virtual IP (table `floating`).
 
-`DECLARED` is for a virtual IP that the topology assigns to an interface. `RANGE` is for a prefix from which
-interfaces may claim virtual IPs.
+`DECLARED` is for a single virtual IP that the topology assigns to an interface. `RANGE` is for a whole range
+of allowed virtual IPs.
 """
 
 UNDECLARED = 90
-"""The priority of the flow in table neighbour that treats an unknown destination as a virtual IP.
+"""The priority of the fallback flow in table `neighbour`.
 
-The flows for the fixed addresses of interfaces override this flow.
+If no interface has a packet's destination as its fixed IP address, this flow looks for a matching virtual IP.
 """
 
 TO_GATEWAY, ANNOUNCED = 96, 95
-"""The priorities of the flows that learn virtual IPs in table gateway.
+"""The priorities of the flows that learn the MAC addresses of virtual IPs.
 
-They are below the flows that reply to ARP and ND, and above the flows for other frames to a gateway.
+The flows are in table `gateway`. They override the default flows for frames to a gateway, but not the flows
+that reply to ARP and ND requests.
 """
 
 MAX_LEARNED = 2048
@@ -63,8 +64,8 @@ _BROADCAST = 0xFFFFFFFFFFFF
 class _AddressFields(NamedTuple):
     """The packet fields from which the switch learns the MAC address of a virtual IP.
 
-    The attribute `said` matches an announcement: an ARP packet or a neighbour advertisement. The attributes
-    `address` and `mac` locate the announced IP and MAC addresses in the packet.
+    `said` is the OpenFlow match for ARP packets or neighbour advertisements. `address` is the field with the
+    IP address, and `mac` is the field with the MAC address.
     """
 
     ethertype: int
@@ -128,9 +129,10 @@ _KNOWN = (
 
 
 def floating_known_flows(owner: Owner) -> Iterator[Flow]:
-    """Yield the flows that forward a packet to a virtual IP after its MAC address was looked up.
+    """Yield the flows that forward packets to a virtual IP.
 
-    If the MAC address is stale or unknown, the flows make the daemon resolve it.
+    If the MAC address of the virtual IP is stale or unknown, the flows tell the daemon to send an ARP or ND
+    request.
     """
     return (template(cookie(owner)) for template in _KNOWN)
 
@@ -155,10 +157,9 @@ def load_virtual_ip(version: int, address: int) -> list[Action]:
 
 
 def _lookup_flow(floating_range: FloatingRange) -> Flow:
-    """Return the flow that finds the destination MAC address for packets to a range of virtual IPs.
+    """Return the flow that looks up the MAC address of any virtual IP in the given range.
 
-    Until the switch has learned a MAC address, the flow uses the MAC address from the topology, if there is
-    one.
+    A learned MAC address overrides the MAC address in the topology.
     """
     match: dict[Field | Bits, MatchValue] = {
         NETWORK: floating_range.tag,

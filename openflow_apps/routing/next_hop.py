@@ -1,7 +1,7 @@
 """Resolve the MAC addresses of next hops on a physical network with ARP or neighbour discovery.
 
-The daemon sends the request, and the bridge with the uplink learns from the reply. All other bridges use a
-placeholder MAC address for the next hop, so they do not have to learn anything.
+The daemon sends the ARP or ND request. Only the bridge that is connected to the physical network learns the
+real MAC address. All other bridges send their packets to a placeholder MAC address.
 
 When a learned address becomes stale, the daemon resolves it again. The switch keeps using the stale address
 in the meantime, even if the daemon is not running.
@@ -126,8 +126,8 @@ _ADVERTISEMENT: Match = {
 def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
     """Return two flow templates that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    After learning, the switch drops a message that is addressed to the gateway (first template). It forwards
-    a message with any other destination (second template).
+    The first template learns from packets to the gateway, and then drops them. The second template learns
+    from all other packets, and then forwards them.
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
@@ -146,7 +146,7 @@ _NO_TARGET = Template(GATEWAY, WITHOUT_MAC_OPTION, {**_ADVERTISEMENT, f.ND_TLL: 
 def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
     """Yield the flows that learn a next hop's MAC address from ARP or neighbour discovery.
 
-    The argument `asked` is the flow template for ARP requests from the next hop.
+    `asked` is the template of the flow that replies to the next hop's ARP requests.
     """
     mark, variables = cookie(hop.owner), _template_variables(hop)
     address, gateway_mac = hop.gateway
@@ -160,9 +160,9 @@ def learning_flows(hop: NextHop, asked: Template) -> Iterator[Flow]:
 
 
 def nat_address_learning_flow(hop: NextHop, asked: Template, address: int, mark: int) -> Flow:
-    """Return the flow that replies when a next hop sends an ARP request for an outside NAT address.
+    """Return the flow that replies to a next hop's ARP requests for the NAT address `address`.
 
-    The flow also learns the next hop's MAC address.
+    The flow also learns the next hop's MAC address from the request.
     """
     return asked(mark, **_template_variables(hop), gateway_mac=hop.gateway[1], gateway=address)
 
@@ -208,8 +208,8 @@ def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[st
 def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
     """Send an ARP request or a neighbour solicitation to find the MAC address of a next hop.
 
-    The request comes from the gateway, and leaves through the uplink that leads to the next hop. A request
-    for a virtual IP is flooded to the whole network instead.
+    The request has the gateway's source address, and normally leaves through one uplink. If the next hop is a
+    virtual IP, the request is flooded to the whole network.
     """
     version = version_of(packet.data)
     if version is None:

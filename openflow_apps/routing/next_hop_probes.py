@@ -41,10 +41,10 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return the flows that count the probe replies from next hops, with one flow for each next hop.
+    """Return the flows that count how often each next hop replies to ARP or ND probes.
 
-    Only next hops with a static MAC address need these flows. For a dynamic MAC address, the flow that learns
-    the address already counts the replies.
+    Only a next hop with a static MAC address gets a flow. The replies of other next hops are already counted
+    by the flows that learn their MAC addresses.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
     return iter({flow.key: flow for flow in flows}.values())

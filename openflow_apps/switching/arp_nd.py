@@ -1,11 +1,11 @@
-"""ARP and ND suppression, which avoids flooding the requests for declared addresses.
+"""ARP and ND suppression, which avoids flooding requests for the IP addresses in the topology.
 
-Tables arp_nd and nd_answer handle only broadcast and multicast requests from declared endpoints. A unicast
-request is not changed, because it tests whether the neighbour itself is reachable.
+If the target endpoint is on the same bridge, the bridge replies on its behalf. If the target is on another
+bridge, this bridge cannot know whether the target is running. It therefore forwards the request as unicast.
+Requests for unknown addresses are flooded.
 
-A bridge replies on behalf of the endpoints on its own ports. A bridge does not know whether an endpoint on
-another bridge is running, so it forwards the request to that endpoint as unicast. Requests for undeclared
-addresses are flooded.
+Tables arp_nd and nd_answer handle only broadcast and multicast requests from the topology's endpoints. A
+unicast request passes unchanged, because its purpose is to test that the target is reachable.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ _REQUEST: Match = {ETH_TYPE: ETH_TYPE_ARP, ARP_OP: ARP_REQUEST}
 _ND: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_ICMPV6, ICMPV6_CODE: 0}
 _SOLICITATION: Match = {**_ND, ICMPV6_TYPE: ICMPV6_NS}
 
-# A gratuitous ARP is flooded, because it announces the sender's address or looks for a duplicate (RFC 5227).
+# Flood gratuitous ARP, so that all endpoints can update caches and detect conflicts (RFC 5227).
 _GRATUITOUS_ARP = Template(
     ARP_ND, MUST_FLOOD, {IN_PORT: Var("port"), **_REQUEST, ARP_TPA: Var("address")}, goto=NEXT
 )
@@ -118,7 +118,8 @@ _UNICAST_ARP = Template(
 # An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
 _PROBE = Template(ARP_ND, MUST_FLOOD, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
 # To avoid flooding, send a neighbour solicitation straight to its target's MAC address (RFC 6085).
-# Keep the multicast IPv6 destination, or the ND reply may omit the MAC address (RFC 4861 section 4.4).
+# Do not change the solicitation's IPv6 destination from multicast to unicast.
+# A reply to a unicast solicitation may omit the target's MAC address (RFC 4861 section 4.4).
 _UNICAST_ND = Template(
     ARP_ND,
     KNOWN,
@@ -126,8 +127,9 @@ _UNICAST_ND = Template(
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )
-# Flood neighbour solicitations without a link-layer address option, such as DAD (RFC 4862 section 5.4.2).
-# The switch can rewrite the link-layer address option for an ND reply, but cannot add that option.
+# Flood a neighbour solicitation if it has no link-layer address option.
+# Duplicate address detection omits the link-layer address option (RFC 4862 section 5.4.2).
+# The switch builds an ND reply by rewriting the request, and cannot add a missing option.
 _NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,
@@ -144,7 +146,7 @@ _SOLICITED = Template(
     goto=ND_ANSWER,
 )
 # Rewriting a neighbour solicitation into an advertisement needs two OpenFlow tables.
-# A flow can set the target's MAC address (nd_tll) only if it matches a neighbour advertisement.
+# Open vSwitch lets a flow set nd_tll only if the packet is already a neighbour advertisement.
 _ADVERTISE = Template(ND_ANSWER, KNOWN, {**_ND, ICMPV6_TYPE: ICMPV6_NA}, [move(ETH_SRC, ND_TLL), in_port()])
 _PASS = Template(ARP_ND, DEFAULT, {}, goto=NEXT)
 
@@ -177,7 +179,7 @@ def _shared_flows(owner: Owner, is_request: bool, versions: frozenset[int]) -> I
 
 @dataclass(frozen=True)
 class ArpNd:
-    """The app for ARP and ND suppression. It ignores addresses that can move between endpoints."""
+    """The app for ARP and ND suppression. It handles fixed IP addresses, but not virtual IPs."""
 
     name: str = "arp-nd"
     tables: tuple[Table, ...] = (ARP_ND, ND_ANSWER)

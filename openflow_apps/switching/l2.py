@@ -71,9 +71,10 @@ limited, because Open vSwitch stops processing a packet after 4,096 resubmits (o
 """
 
 MAX_CACHED_FLOOD_ACTIONS = 1 << 14
-"""The maximum number of cached actions that flood a frame to a port.
+"""The size of the cache for encoded flood actions. Each action sends a frame to one port.
 
-Adding a port rebuilds its network's flooding flows. With the cache, only the new port's action is encoded.
+When a port is added, the flood flows of its network are rebuilt. The cache avoids encoding the actions of the
+existing ports again.
 """
 
 
@@ -160,7 +161,7 @@ class _FloodPorts:
     rejecting: frozenset[int]
 
     def of(self, ports: Collection[int]) -> _FloodPorts:
-        """Return a copy of these flooding settings that covers only the given ports."""
+        """Return the flood settings of the given ports only."""
         next_tables = {port: self.ways[port] for port in ports if port in self.ways}
         return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
@@ -184,7 +185,7 @@ def _table_after_flood(port: SwitchPort) -> Table:
 def _flood_action(port: int, by: Table, limited: bool) -> Action:
     """Return the action that sends a copy of a flooded frame to one port.
 
-    Set `limited` if a rate limit may drop the copy on its way.
+    `limited` must be true if a rate limit applies to the copy.
     """
     if limited:
         return apart(load(OUT_PORT, port), resubmit(by))
@@ -194,9 +195,10 @@ def _flood_action(port: int, by: Table, limited: bool) -> Action:
 
 @cache
 def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
-    """Return a reusable byte template for the actions that flood a frame to one port.
+    """Return a template of the encoded actions that send a flooded frame to one port.
 
-    The caller fills in the port number. The second result names the fields that the actions modify.
+    The port number is the template's only variable. Also return the names of the fields that the actions
+    modify.
     """
     load_port = load(OUT_PORT, Var("port"))
     return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
@@ -213,11 +215,11 @@ def _network_flows(network: SwitchNetwork, copies: _FloodPorts) -> Iterator[Flow
 def _flood_flows(
     network: SwitchNetwork, to: tuple[int, ...], copies: _FloodPorts, mesh: int
 ) -> Iterator[Flow]:
-    """Yield the flows that flood a network's frames to the given ports.
+    """Yield the flows that flood a network's frames to the ports in `to`.
 
-    If `mesh` is not 0, it identifies a full mesh of tunnels, and the flows match only frames from those
-    tunnels. The caller must exclude those tunnels from the ports, so that no host receives a frame twice
-    (split horizon).
+    `mesh` is the ID of a full mesh of tunnels, or 0 for none. If it is set, the flows match only frames that
+    arrive from that mesh. In that case, `to` must not contain the mesh's tunnels, or hosts would receive
+    duplicates (split horizon).
     """
     parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
     for part, start in enumerate(parts):
@@ -248,7 +250,7 @@ def send_to_ports(ports: Sequence[int], tag: int, frame: bytes) -> Iterator[Pack
 
 @dataclass(frozen=True)
 class L2:
-    """The layer 2 switching app. It floods unknown unicast only in networks that allow undeclared MACs."""
+    """The layer 2 switching app. It floods unknown unicast only in networks that use MAC learning."""
 
     name: str = "l2"
     tables: tuple[Table, ...] = (CLASSIFY, BOND, L2_LOOKUP, FLOOD, OUTPUT)
@@ -292,7 +294,7 @@ class L2:
 
 
 def _port_part(port: SwitchPort) -> Part:
-    """Return the switching flows of a port without rate limits, as a separately compiled group."""
+    """Return the `Part` that compiles the switching flows of a port. The port must have no rate limits."""
     return Part(("port", port.ofport), (port, ()), _compile_port)
 
 

@@ -1,13 +1,13 @@
 """The flows that learn the MAC addresses of devices behind uplinks and Linux bridges.
 
-Learned addresses are stored in table l2_learned. Between bridges, the switch learns only along the network's
-loop-free broadcast tree, so a learned path cannot cause a loop.
+Table l2_learned stores the learned addresses. To prevent loops, a link between two bridges is used for
+learning only if it belongs to the network's spanning tree.
 
-If a device uses a MAC address that the topology assigns to an endpoint, the switch records the duplicate.
-Forwarding does not change. The commands `macs` and `doctor` report the duplicate.
+A device may wrongly use the MAC address of an endpoint in the topology. The switch then keeps forwarding to
+the endpoint, and the commands `macs` and `doctor` report the conflict.
 
-Each port has its own limit of learned addresses in each network, which Open vSwitch enforces by flow cookie.
-A MAC flooding attack on one port therefore does not affect other ports.
+Each port can learn a limited number of addresses in each network, so a MAC flooding attack affects only that
+port. Open vSwitch enforces the limit by counting the flows with the same cookie.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: 
 _LEARN_SOURCE = learn(
     L2_LEARNED,
     priority=UNKNOWN,
-    # Use a hard timeout, because frames to a MAC must not refresh its entry (IEEE 802.1Q section 8.8.3).
+    # An idle timeout would let frames sent to a MAC address keep its entry alive, so use a hard timeout.
+    # Only frames from a MAC address may refresh its entry (IEEE 802.1Q section 8.8.3).
     hard_timeout=Var("ageing"),
     cookie=Var("learned"),
     limit=Var("limit"),
@@ -93,7 +94,7 @@ def announcement(mac: int, tag: int, port: int) -> PacketOut:
 
 @dataclass(frozen=True)
 class Learning:
-    """The MAC learning app. Learning never changes the port of a declared MAC address."""
+    """The MAC learning app. It never overrides a MAC address that the topology assigns to a port."""
 
     name: str = "learning"
     tables: tuple[Table, ...] = (L2_LEARNING, L2_LEARNED)

@@ -1,4 +1,7 @@
-"""The flows that assign a port's incoming frames to a network, and tag or tunnel its outgoing frames."""
+"""The input and output flows of each switch port.
+
+The input flows assign a frame to a network. The output flows add a VLAN tag or a tunnel header if necessary.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +92,9 @@ _CLASSIFY_RETURNED = Template(
     {IN_PORT: Var("far"), VLAN_VID: 0},
     [push_vlan(), set_vlan(Var("vid")), output(Var("device"))],
 )
-# Drop double-tagged frames, because the inner tag would allow VLAN hopping through an untagged port.
+# Drop frames with two VLAN tags, to prevent VLAN hopping attacks.
 # By default, Open vSwitch parses only one VLAN tag (vlan-limit in ovs-vswitchd.conf.db(5)).
-# A second VLAN tag is matched as the frame's Ethertype.
+# Open vSwitch reports the type of an inner VLAN tag as the Ethertype, so match on the Ethertype.
 _TAGGED_TWICE = [
     Template(CLASSIFY, SPECIAL_FRAME, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN
 ]
@@ -159,8 +162,8 @@ def _membership_templates(tagged: bool, learn: bool, flood: bool, after: Table) 
 def _table_after_classify(port: SwitchPort) -> Table:
     """Return the OpenFlow table that handles a port's incoming frames after VLAN classification.
 
-    Port security and ARP suppression run only on the sender's own bridge, so frames from other bridges skip
-    them.
+    Frames from another bridge skip port security and ARP suppression, because the sender's bridge has already
+    applied both.
     """
     if port.security is not None:
         return PORT_SECURITY

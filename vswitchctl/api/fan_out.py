@@ -1,7 +1,7 @@
-"""Send a list request to all hosts, merge the replies, and report the hosts that fail.
+"""Collect a list of objects, such as bridges, from all hosts, and report the hosts that fail.
 
-This applies only to lists of host-specific objects, such as bridges. It does not apply if the request names
-one host with `?host=NAME` or comes from another daemon.
+Only objects that belong to a specific host are collected in this way. A request covers just one host if it
+has `?host=NAME` or comes from another daemon.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ async def _covers_all_hosts(request: Request) -> bool:
 
 
 EverywhereDep = Annotated[bool, Depends(_covers_all_hosts)]
-"""A dependency that is true if the request covers all hosts instead of a single host."""
+"""A FastAPI dependency that tells a route whether the request is for all hosts."""
 
 
 class Elsewhere(Generic[V]):
@@ -153,7 +153,7 @@ class Elsewhere(Generic[V]):
             try:
                 self._replies = self._peers.ask_all(question_of(request, "limit", "cursor"))
             except VswitchctlError as error:
-                # The cluster's hosts are unknown without the database, so list only local items.
+                # The host list could not be read from the database, so return only this host's items.
                 self._unknown = error
 
     def with_own(self, own: Callable[[], Sequence[V]]) -> tuple[list[V], dict[str, str]]:
@@ -205,8 +205,10 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
 def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
     """Split the hosts' results into successful replies and error messages, both keyed by host name.
 
-    NotFound is ignored unless all hosts report it, because an object may exist on only one host. Raise an
-    error if all hosts fail, or if the local host (`own`) rejects the request as invalid.
+    An object may exist on only one host, so NotFound counts as an error only if every host reports it.
+
+    Raise an error if all hosts fail. Also raise an error if the local host, named by `own`, finds the request
+    invalid.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
     not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}

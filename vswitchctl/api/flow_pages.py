@@ -98,7 +98,7 @@ class _FlowFanOut:
         return Flows(islice(views, self._query.limit), None, missing)
 
     def _query_peers(self) -> Mapping[str, Future[Reply]]:
-        """Send the flow query to the other hosts, skipping hosts that earlier pages fully covered."""
+        """Request flows from the other hosts. Skip the hosts that come before the pagination cursor."""
         if self._is_single_host:
             return {}
         hosts = self._peers.known().keys() - {self._peers.host}
@@ -111,7 +111,7 @@ class _FlowFanOut:
         return replies
 
     def _asked(self, host: str, limit: int | None) -> PeerRequest:
-        """Build the flow request for a host. Include the cursor if the page begins on that host."""
+        """Build the request for a host's flows. Add the pagination cursor if it points to that host."""
         extra_parameters = [("limit", str(limit))] if limit is not None else []
         if self._after is not None and self._after.host == host:
             extra_parameters.append(("cursor", cursor_of(*self._after)))
@@ -157,7 +157,7 @@ class _FlowFanOut:
             try:
                 part = _flows(self._peers.ask_all(self._asked(host, limit), [host])[host])
             except RetryableError:
-                # End the page early if the host is unreachable, and let the next page report the failure.
+                # The host is unreachable, so return a short page. The request for the next page tries again.
                 return [], cursor_of(host, None)
         return list(part.views), part.cursor
 

@@ -137,6 +137,6 @@ class Host:
                 *(finding for detection in detections for finding in detection.findings(findings)),
             )
         except RetryableError as error:
-            # Only log the error, because the earlier diagnostic checks already report its cause.
+            # Only log this error, because `findings` already describes the underlying problem.
             LOG.debug("skipped the checks of VMs and MAC addresses: %s", error)
             return findings

@@ -1,8 +1,8 @@
 """ETags and conditional requests with If-Match or If-None-Match (RFC 9110 sections 8.8.3, 13).
 
-The ETag of configuration data is the generation number of its topology. If a reply also contains runtime
-state, a digest of the reply follows the number, as in `"7;0f3a..."`. A write request compares only the
-generation, so If-Match accepts both forms.
+An ETag is the version number (generation) of a topology, such as `"7"`. If a reply contains runtime state,
+its ETag also includes a hash of the reply, such as `"7;0f3a..."`. In a write request, If-Match ignores the
+hash.
 """
 
 from __future__ import annotations

@@ -197,8 +197,9 @@ def _too_large(limit: int, request: Headers) -> HTTPException:
 def unread(request: Headers) -> dict[str, str]:
     """Return the extra headers for a reply that is sent without reading the request body.
 
-    The connection normally stays open, and the server discards the incoming body. Closing the connection
-    would make the kernel send a TCP reset, and the client would lose the reply (RFC 9112 section 9.6). If the
-    request has an `Expect` header, no body will follow, so the reply closes the connection.
+    If the request has an `Expect` header, the client will not send the body, so return `Connection: close`.
+
+    Otherwise, the connection must stay open while the server discards the body. Closing it early would cause
+    a TCP reset, and the client would lose the reply (RFC 9112 section 9.6).
     """
     return {"Connection": "close"} if "expect" in request else {}

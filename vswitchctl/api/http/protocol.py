@@ -27,10 +27,10 @@ _log = logging.getLogger(__name__)
 
 
 class Step(Enum):
-    """The phase of an HTTP connection, which determines the timeout that applies.
+    """The phase of an HTTP connection. Each phase except WORK has its own timeout.
 
-    WORK means that the application is handling a request or that the connection is idle. This phase has no
-    timeout here, and uvicorn closes idle connections itself.
+    In the WORK phase, the application is handling a request or the connection is idle. uvicorn itself closes
+    idle connections.
     """
 
     HEAD = auto()

@@ -74,9 +74,9 @@ TlsContext = Callable[[], ssl.SSLContext]
 
 
 class _Uvicorn(uvicorn.Server):
-    """A uvicorn server whose listening sockets each have their own protocol and TLS settings.
+    """A uvicorn server that supports a different protocol and TLS settings on each listening socket.
 
-    The class `Door` accepts the connections in place of uvicorn.
+    Each socket has a `Door` object that accepts its connections.
     """
 
     def __init__(self, config: uvicorn.Config, limits: ApiLimits, ready: Callable[[], None]) -> None:
