@@ -56,6 +56,6 @@ def set_up(level: str, form: Literal["text", "json"]) -> None:
     handler = logging.StreamHandler()
     handler.setFormatter(JsonLines() if form == "json" else TextLines(TEXT))
     logging.basicConfig(level=level, handlers=[handler])
-    # The debug messages of these libraries would describe every netlink call.
+    # Suppress the debug messages of asyncio and pyroute2, which would log every netlink call.
     for library in ("asyncio", "pyroute2"):
         logging.getLogger(library).setLevel(max(logging.INFO, logging.getLogger().level))

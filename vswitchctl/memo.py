@@ -21,8 +21,8 @@ class Latest(Generic[T]):
     ) -> None:
         """Wrap `function` with a cache for its last result.
 
-        The optional callback `reads` receives the arguments and returns the objects on which the result
-        depends. The cache then compares these objects instead of the arguments.
+        By default, the arguments are the cache key. To use a different key, pass a function `reads` that
+        computes the key objects from the arguments.
         """
         self._function = function
         self._reads = reads
@@ -37,14 +37,14 @@ class Latest(Generic[T]):
 
 
 class Steady(Generic[T]):
-    """Deduplicates consecutive values: if a value equals the previous value, returns the old object.
+    """A callable that returns its argument, or its previous result if the two are equal.
 
-    Caches that compare with `is` then stay valid until the value really changes.
+    An unchanged value thus stays the same object, which avoids misses in caches that compare by identity.
     """
 
     def __init__(self) -> None:
         self._last: tuple[T, T] | None = None
-        """The last call's (result, argument). If the same argument comes again, `!=` is skipped."""
+        """The result and the argument of the previous call, saved to avoid repeating a comparison."""
 
     def __call__(self, new: T) -> T:
         result = new if self._last is None else self._last[0]

@@ -1,7 +1,7 @@
 """Compute the database records that say which host owns a VM.
 
-A host writes these records to reserve a VM, to hand the VM over, or to stop another host from taking the VM
-over. `member_notes.py` describes how the records are stored.
+With these records, a host can claim a VM, pass it to another host, or reject another host's claim.
+`member_notes.py` describes how the records are stored.
 """
 
 from __future__ import annotations
@@ -35,10 +35,9 @@ class OwnNotes:
         return {*handovers.values(), *self._locks(handovers), *self._disputes()}
 
     def _handovers(self) -> Iterator[Note]:
-        """Yield a handover record for each VM that has left this host. The record names the new owner.
+        """Yield a record that names the new owner of each VM that has left this host.
 
-        This host does not release its database locks on the VM. Otherwise, an unrelated host could acquire
-        the locks.
+        This host keeps its database locks on the VM, so that no third host can claim the VM.
         """
         for domain, rows in self.claims.by_domain.items():
             chain, hosts = self.notes.chain(domain), {row.host for row in rows}
@@ -56,9 +55,8 @@ class OwnNotes:
     def _locks(self, handovers: Collection[str]) -> Iterable[Note]:
         """Return the database locks that this host should hold for its VMs.
 
-        A lock reserves one value, such as a name or an IP address. The host keeps the lock while the VM uses
-        the value. If several NICs use the same value, only the NIC with the highest priority can get a new
-        lock.
+        A lock reserves a value, such as a name or an IP address, for as long as a VM uses it. If several NICs
+        want the same free lock, the first NIC in `self.claims.rows` gets it.
         """
         retained_locks, new_locks, seen = dict[str, Note](), dict[str, Note](), set[str]()
         for row in self.claims.rows:
@@ -74,10 +72,10 @@ class OwnNotes:
         return (new_locks | retained_locks).values()
 
     def _disputes(self) -> Iterator[Note]:
-        """Yield a rejection record for each attempt by another host to take over a VM of this host.
+        """Yield records that reject the attempts of other hosts to take over this host's VMs.
 
-        This host rejects the attempt if it owns the VM or runs the VM. Running is enough, because a migrated
-        VM may run here before this host becomes its owner.
+        This host protects every VM that it owns or runs. Just after a migration, it may run a VM that it does
+        not own yet.
         """
         for domain, rows in self.claims.by_domain.items():
             since, chain = earliest_since(rows), self.notes.chain(domain)

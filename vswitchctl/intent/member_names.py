@@ -1,10 +1,10 @@
 """Decide which VM a name refers to if several VMs in a network have the same name.
 
-The first VM to use a name gets rank 0. A VM that joins with that name or is renamed to it gets a higher rank.
-A reference such as 'red/web' means the VM 'web' with the lowest rank in the network 'red'.
+The VM that used the name first wins. To record this order, each VM gets a number called its rank. The first
+VM has rank 0, and VMs that take the name later get higher ranks.
 
-Ranks are stored in `Member.name_rank` and do not depend on clocks. They are the same on all hosts and survive
-a restart.
+Ranks are stored in the database (`Member.name_rank`). They do not depend on clocks, are the same on all
+hosts, and survive a restart.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from typing import Final
 from vswitchctl.model.state.members import JoiningNic, Member
 
 MAX_NAME_RANK: Final = 1 << 62
-"""The upper limit for the rank that orders VMs with the same name.
+"""The cap for `Member.name_rank`, which orders VMs that have the same name.
 
-The limit prevents an overflow, because a remote host can write any 64-bit integer as a rank.
+Another host could store the largest 64-bit integer. Without the cap, adding 1 would then overflow.
 """
 
 
@@ -61,7 +61,7 @@ class NameRanks:
         if own_rank is None:
             own_rank = min(max(other_ranks, default=-1), MAX_NAME_RANK) + 1
         elif all(rank > own_rank for rank in other_ranks):
-            # This VM ranks first, so lower its rank to 0 to keep other VMs from getting ahead of it.
+            # This VM had the name first, so give it rank 0, which no other VM can beat.
             # If two VMs have the same rank, the database locks decide which VM gets the name.
             own_rank = 0
         ranks[nic.domain] = own_rank

@@ -28,12 +28,11 @@ from vswitchctl.model.state.members import Member
 LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
 """The kinds of VM ownership records in the database. See `Note`.
 
-The row UUID of a lock must be the hash of the locked value. A lock with any other UUID is invalid and has the
-kind VOID.
+VOID marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves.
 """
 
 VM, MAC, ADDRESS, NAME, ZONE = "vm", "mac", "address", "name", "zone"
-"""The kinds of values that a host can lock. The name of each lock begins with one of these words."""
+"""The prefixes of database lock names. For example, a MAC address is locked as 'mac <address>'."""
 
 _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 
@@ -79,9 +78,9 @@ def handover_note(host: str, topology: str, domain: str, successor: str) -> Note
 
 
 def dispute_note(host: str, topology: str, domain: str, claimant: str, since: int) -> Note:
-    """Return the record with which `host` rejects an attempt by the host `claimant` to take over a VM.
+    """Return a database record that stops the host `claimant` from taking a VM away from `host`.
 
-    `since` is the sequence number that identifies the attempt.
+    The record applies only to the takeover attempt with the sequence number `since`.
     """
     return Note(host, topology, DISPUTE, f"{DISPUTE} {domain} {claimant} {since}", domain, claimant)
 
@@ -118,7 +117,7 @@ class Notes:
         lock = self.locks.get(f"{VM} {domain}")
         hosts = [] if lock is None else [lock.host]
         while hosts and (successor := self.successors.get((hosts[-1], domain))) is not None:
-            if successor in hosts:  # Stop at a cycle, in which the VM returned to an earlier host.
+            if successor in hosts:  # Avoid an endless loop if the VM returned to an earlier host.
                 return [*hosts, successor]
             hosts.append(successor)
         return hosts

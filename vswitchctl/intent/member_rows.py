@@ -46,16 +46,16 @@ Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
 
 SINCE_STRIDE = 1 << 16
-"""The step by which the sequence number `Member.since` grows for each new NIC.
+"""The gap between the sequence numbers (`Member.since`) of consecutively added NICs.
 
-A migration adds 1 to a NIC's number. The large step keeps the NICs in the order in which they joined, even
-after many migrations.
+Each migration increases a NIC's number by 1. The gap is large so that migrations do not change the order of
+the NICs.
 """
 
 MAX_SINCE = 1 << 62
-"""The limit for the sequence number `Member.since`.
+"""The cap for the sequence numbers of NICs (`Member.since`).
 
-The limit prevents an overflow, because another host can write any 64-bit integer.
+Another host could store the largest 64-bit integer. Without the cap, the next number would then overflow.
 """
 
 
@@ -80,10 +80,11 @@ def member_addresses(tables: Any, topology: str) -> Taken:
 
 
 class MembersCommand(IntentCommand):
-    """Writes this host's VM NICs and VM ownership records to the database.
+    """Writes to the database which VMs and NICs this host has.
 
-    A NIC that comes from another host keeps its IP addresses, conntrack zone and meter ID. If `only_locks` is
-    set, the command acquires only the database locks that are listed there.
+    The NICs of a migrated VM keep their IP addresses, conntrack zones and meter IDs.
+
+    The command also acquires database locks for the VMs. Set `only_locks` to limit which locks it acquires.
     """
 
     def __init__(
@@ -109,7 +110,7 @@ class MembersCommand(IntentCommand):
         self._running = running
         self.only_locks: Collection[Note] | None = None
         self.missing_locks: list[Note] = []
-        """The database locks that still have to be acquired in a later transaction."""
+        """The database locks that this command skipped. A later transaction must acquire them."""
 
     @property
     def done(self) -> bool:
@@ -123,8 +124,8 @@ class MembersCommand(IntentCommand):
         own, desired = self._own(), self._desired(notes)
         outdated = [member for key, member in own.items() if desired.get(key) != member]
         fresh = [member for key, member in desired.items() if own.get(key) != member]
-        # The `wait` operations that detect concurrent writes must come first in the transaction.
-        # Write raw OVSDB operations, because the ovs library would send Row changes before a `wait`.
+        # Start the transaction with OVSDB `wait` operations, which detect concurrent writes.
+        # Use raw operations, because the ovs library sends changes to `Row` objects before any `wait`.
         for topology in sorted({member.topology for member in fresh if member.ip}):
             part = self._replica.part(topology)
             for guard in [revision_guard(part)] if part is not None else []:
@@ -141,7 +142,7 @@ class MembersCommand(IntentCommand):
     def _write_notes(self, txn: Any, own: set[Note], desired: set[Note]) -> None:
         for note in own - desired:
             txn.add_op(note.deletion())
-        # If this transaction releases a lock, acquire that lock again only in a later transaction.
+        # Do not release and reacquire the same database lock in one transaction.
         # ovsdb-server cannot delete and insert the same row UUID in one transaction.
         released = {(note.topology, note.subject) for note in own - desired}
         self.missing_locks = []
@@ -235,10 +236,10 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
 
 
 def _takeover_row(row: Member, claims: Claims, notes: Notes) -> Member:
-    """Return a copy of a NIC record, changed so that this host takes the VM over from a dead host.
+    """Return a NIC record with which this host takes a VM over from a dead host.
 
-    If two hosts report the same VM, the record with the lower `since` wins. The copy therefore gets a lower
-    `since` than the dead host's record.
+    If two hosts report the same VM, the lower sequence number (`since`) wins. The new record therefore gets a
+    lower number than the dead host's record.
     """
     holder = claims.holders.get(row.domain, row.host)
     if holder == row.host:
@@ -261,9 +262,10 @@ def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> s
 def _candidate_zones(topology: str) -> Iterator[int]:
     """Yield the conntrack zones to try for a new NIC, in order of preference.
 
-    A host cannot see which zones the topologies on other hosts use. To make collisions unlikely, a hash of
-    the topology's name selects the starting zone. The search starts in the upper half of the range, because
-    the interfaces in topology files use the lowest zones.
+    The search starts at a high zone number, because interfaces from topology files use the low numbers.
+
+    This host cannot see the zones of topologies that run only on other hosts. To make collisions unlikely,
+    the exact start depends on a hash of the topology's name.
     """
     digest = hashlib.blake2b(topology.encode(), digest_size=2).digest()
     start = LAST_ZONE - int.from_bytes(digest, "big") // 2
@@ -288,14 +290,13 @@ class _MemberRowBuilder:
     ) -> None:
         """Prepare to allocate IP addresses, conntrack zones and meter IDs for this host's NICs.
 
-        `zones` is the set of conntrack zones in use. Newly allocated zones are added to that set. `reported`
-        holds the NIC records of all hosts, with the highest priority first.
+        The builder avoids the zones in the set `zones`, and adds each new zone to that set. `reported` lists
+        the NICs of all hosts. If two of them conflict, the earlier NIC wins.
         """
         self._host = host
         self._topology = stored.declared
         local_nics = {(nic.domain, nic.mac) for nic in nics}
-        # Ignore this host's rows for NICs that no longer exist, because this transaction deletes them.
-        # The IP addresses and meter IDs of the removed NICs can be reused.
+        # Leave out the NICs that were removed from this host, to free their IP addresses and meter IDs.
         self._reported = [
             member for member in reported if member.host != host or (member.domain, member.mac) in local_nics
         ]

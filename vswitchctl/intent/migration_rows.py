@@ -51,8 +51,8 @@ class MigrationRows(NamedTuple):
                 record = MigrationView.model_validate_json(text)
             except ValidationError:
                 continue
-            # Take the migration ID and the host from the row's columns instead of the JSON record.
-            # The column `host` can be trusted, because each host can write only its own rows.
+            # Prefer the row's `id` and `host` columns to the values in the JSON text.
+            # A host cannot forge the `host` column, because it may write only rows with its own name.
             yield record.model_copy(update={"id": migration_id, "to_host": host})
 
     def _told(self, record: MigrationView) -> MigrationView:

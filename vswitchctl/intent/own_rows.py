@@ -1,6 +1,6 @@
-"""Read the rows in which hosts report failed tunnels, migrating VMs and NICs that joined a network.
+"""Read what the hosts report in the database: failed tunnels, VM migrations and VM NICs.
 
-Each host can write only its own rows.
+A host cannot change the reports of another host.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ class LocalHandovers(NamedTuple):
 def moves(tables: Any, own: LocalHandovers | None = None) -> Mapping[str, tuple[Move, ...]]:
     """Return the records of VMs that have migrated to another host, grouped by topology name.
 
-    The database may not have this host's latest records yet. Pass them as `own` to override this host's rows.
+    The optional argument `own` holds this host's latest records. They replace this host's database rows,
+    which may be outdated.
     """
     by_topology = defaultdict[str, list[Move]](list)
     stored = map(_decode_move, tables[MOVE].rows.values())
@@ -44,7 +45,7 @@ def read_members(tables: Any) -> Mapping[str, tuple[Member, ...]]:
     """Return the NICs on all hosts that joined a network through libvirt, by topology name."""
     by_topology = defaultdict[str, list[Member]](list)
     for row in tables[MEMBER].rows.values():
-        if row.network:  # Rows without a network record the ownership of VMs. See `member_notes.py`.
+        if row.network:  # Skip VM ownership records, which have no network (see `member_notes.py`).
             by_topology[row.topology].append(Member(*(getattr(row, column) for column in Member._fields)))
     return {topology: tuple(sorted(rows)) for topology, rows in by_topology.items()}
 

@@ -28,8 +28,8 @@ def pack_group_settings(network: Network, columns: dict[str, Any]) -> None:
 def unpack_group_settings(attributes: dict[str, Any]) -> None:
     """Give each port group its DHCP settings, which the database stores in the network's row."""
     settings = attributes["dhcp"].pop(_KEY, {}) if isinstance(attributes["dhcp"], dict) else {}
-    # Overwrite the DHCP settings of cached port groups with the settings from the network's row.
-    # A change to the network's row does not invalidate the cached port groups.
+    # Copy the current DHCP settings from the network's row into each port group.
+    # A cached port group may still have old DHCP settings.
     attributes["portgroups"] = {
         name: {**dict(group), "dhcp": settings.get(name)} if name in settings or group.dhcp else group
         for name, group in attributes["portgroups"].items()

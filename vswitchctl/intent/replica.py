@@ -72,18 +72,18 @@ class Replica:
         self._complete = dict[UUID, int]()
 
     def wrote(self, topology: UUID | None, revision: int, *, whole: bool = False) -> None:
-        """Remember whether all database columns of a topology are filled in after a write.
+        """After a write, record whether all database columns of a topology have been filled in.
 
-        An older release may have left newer columns empty. Writing the entire topology (`whole`) fills them
-        all. After a partial write, the columns count as filled only if they were filled before.
+        Older releases leave newer columns empty. Pass `whole=True` if the entire topology was written, which
+        fills every column. A partial write keeps the previous state.
         """
         if topology is not None and (whole or self._complete.get(topology) == revision - 1):
             self._complete[topology] = revision
 
     def is_complete(self, part: Part) -> bool:
-        """Return whether all database columns of a topology are known to be filled in.
+        """Check whether it is certain that all database columns of a topology have been written.
 
-        An older version of vswitchctl may have left newer columns empty.
+        Older releases of vswitchctl leave the columns that they do not know empty.
         """
         return part.row is not None and self._complete.get(part.row) == part.columns["revision"]
 
@@ -92,8 +92,8 @@ class Replica:
 
         This method needs no lock, so readers never wait while a transaction is being computed.
         """
-        # Check the `unread` flag before reading the cache, or an outdated cache could be returned.
-        # This order is safe because `_refresh_entries` clears the cache before it resets `unread`.
+        # Read `unread` before `_intent`, because another thread may be updating the cache.
+        # The updating thread clears `_intent` before `unread`, so no outdated topology is returned.
         return None if self._idl.unread else self._intent
 
     def intent(self) -> Mapping[str, Stored]:
@@ -113,17 +113,17 @@ class Replica:
         return self._intent
 
     def documents(self) -> Mapping[str, Stored]:
-        """Return all topologies as if no VM had migrated.
+        """Return all topologies, with each VM on its original host even if it has since migrated.
 
-        The result includes the VMs that joined a network through libvirt. Each of these VMs appears on the
-        host that first reported it.
+        The result includes VMs that were added through libvirt. For these VMs, the original host is the host
+        that first reported them.
         """
         return {name: joined for name, _, joined in self._with_members(self._refresh_entries().values())}
 
     def _with_members(self, entries: Collection[_Entry]) -> Iterator[tuple[str, _Entry, Stored]]:
-        """Yield (name, cache entry, topology) for each entry, adding the VMs that joined through libvirt.
+        """Yield (name, cache entry, topology) for each cached topology.
 
-        Raises InvalidTopology.
+        Each topology includes the VMs that users attached to its networks in libvirt. Raises InvalidTopology.
         """
         if self._claims_outdated:
             self._decide_claims(entries)
@@ -173,7 +173,7 @@ class Replica:
         return True
 
     def expect(self, part: Part) -> None:
-        """Cache the rows of a topology that is about to be created, so they need not be read back."""
+        """Cache the rows of a new topology before they are written, to avoid reading them back later."""
         self._expected = part
 
     def part(self, name: str) -> Part | None:
@@ -243,9 +243,10 @@ class Replica:
         return self._entries
 
     def _entry_from_own_write(self, row: Any) -> _Entry | None:
-        """Build the cache entry of a new topology from the data that this daemon has just written.
+        """Build the cache entry of a topology that this daemon has just created.
 
-        Return None if another client created `row`, or if the row has changed since the write.
+        The entry reuses the written data. Return None if the database row no longer matches that data, or if
+        another client created the row.
         """
         part = self._expected
         if part is None or (part.row, part.columns["revision"]) != (row.uuid, row.revision):
@@ -265,7 +266,7 @@ _Value = TypeVar("_Value")
 
 
 def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
-    """Return a copy of `now` that reuses the objects in `before` for the unchanged values."""
+    """Copy the dict `now`. If `before` has an equal value for a key, use that older object instead."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 
 
@@ -330,10 +331,10 @@ def _refresh_entry(entry: _Entry, tables: Any, uuid: UUID, touched: ChangedRows)
 
 @dataclass(slots=True)
 class _RowRefresher:
-    """Updates a cached topology by reading only its changed database rows again.
+    """Updates a cached topology by rereading only the database rows that changed.
 
-    A topology's rows form a tree. `stale` marks the branches that lead to changed rows, so that unchanged
-    branches can be skipped.
+    The rows form a tree. `stale` maps each parent row to the subtrees that contain a change. All other
+    subtrees are skipped.
     """
 
     tables: Any

@@ -52,8 +52,8 @@ class ReportStore(IntentClient):
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
         """Record in the database which topologies this host has removed.
 
-        `there` lists the topologies that remain on this host. `failed` gives the error message for each
-        topology whose removal failed. Raises Unreachable and ApplyError.
+        The argument `there` names the topologies that still exist on this host. `failed` maps topology names
+        to removal errors. Raises Unreachable or ApplyError.
         """
         command = ReportRemovalCommand(self._replica, self.host, there, failed)
         with self._reading():
@@ -99,13 +99,12 @@ class ReportStore(IntentClient):
             ), read_arrivals(tables)
 
     def report_guests(self, handed: Collection[Move], coming: Collection[Arrival]) -> None:
-        """Report the VMs that are migrating from or to this host.
+        """Write to the database which VMs are migrating from or to this host.
 
-        `handed` contains the VMs that this host has handed over. `coming` contains the VMs that have a port
-        here but still run on another host.
+        `handed` lists the VMs that have left. `coming` lists the VMs that are about to arrive.
 
-        Handovers take effect locally at once and trigger `on_change`. This host therefore redirects a VM's
-        traffic before the other hosts learn of the migration. Raises Unreachable and ApplyError.
+        The local cache is updated before the write, and `on_change` is called. This host can therefore
+        redirect a departed VM's traffic without waiting for the database. Raises Unreachable or ApplyError.
         """
         with self._reading():
             has_changed = self._replica.hand_over(LocalHandovers(self.host, frozenset(handed)))

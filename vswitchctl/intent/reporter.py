@@ -24,10 +24,10 @@ The delay is short because the failed attempt has usually already waited for a t
 
 
 class Reporter:
-    """Writes this host's status reports in the background, so the reconcile loop does not block.
+    """Writes this host's status reports to the database in a background thread.
 
-    If several reports on the same subject are queued, only the latest is written. Failed writes are retried.
-    If the database loses a report, the report is written again.
+    Callers never wait for the database. A newer version of a report replaces an older version in the queue. A
+    report is written again if its write fails or the database loses it.
     """
 
     def __init__(self, store: IntentDatabase) -> None:

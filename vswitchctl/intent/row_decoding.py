@@ -109,10 +109,10 @@ def _build_model(part: Part) -> Any:
 
 
 def _reuse_rule_tuples(checked: Any, given: Any) -> Any:
-    """Return `checked`, but reuse the tuples of ACL rules from `given` if they are unchanged.
+    """Restore the original tuples of ACL rules after pydantic's validation has copied them.
 
-    `given` is the input of pydantic's validation, and `checked` is the output. pydantic copies tuples, which
-    would defeat the caches that compare with `is`.
+    Caches compare the tuples by identity, so a copy would cause a cache miss. `given` is the data before
+    validation, and `checked` is the data after validation.
     """
     if not isinstance(checked, dict):
         return checked
@@ -165,9 +165,10 @@ def _section_sources(parts: Mapping[Key, Part]) -> dict[str, str]:
 
 
 def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
-    """Yield where a topology object and its nested objects are defined, as (path, 'file:line').
+    """Yield the source location of a topology object and of each object inside it.
 
-    `number` is the object's position in its list, such as the position of a rule in an ACL.
+    An example result is ('networks/red', 'web.yaml:12'). For an ACL rule, `number` is the rule's position in
+    the ACL.
     """
     name = part.columns.get("name", "")
     if part.columns.get("source"):
@@ -175,7 +176,7 @@ def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:
         yield entity, part.columns["source"]
     for held in part.table.holds:
         parts = part.parts[held.column]
-        # Cache the 'file:line' locations per ACL, to avoid rereading the rules of unchanged ACLs.
+        # Cache the source locations of an ACL's rules, so that unchanged ACLs are not read again.
         if parts:
             yield from part.work_out(f"sources of {held.column}", _child_sources, name, parts).items()
 

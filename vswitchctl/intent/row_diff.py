@@ -1,11 +1,10 @@
 """Compute the OVSDB operations (RFC 7047 section 5.2) that turn stored rows into desired rows.
 
-The comparison ignores the column `scope`. That column names a row's topology, so that hosts can replicate
-selected topologies. If an older release left `scope` empty, the next update of the row fills it in.
+The column `scope`, which names a row's topology, is not compared. Older releases left it empty, so it is
+written with every update of a row.
 
-This module builds raw operations, because the Row objects of the ovs library take four times as long for a
-thousand rows. Raw operations also make type errors visible: ovsdb-server rejects them, but Row objects only
-log them.
+This module avoids the `Row` class of the ovs library for two reasons. That class is four times slower for a
+thousand rows. It also merely logs type errors instead of failing.
 """
 
 from __future__ import annotations
@@ -65,7 +64,7 @@ def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[
     without reading it back.
     """
     # Omit empty values, 0 and False, because they are the OVSDB defaults.
-    # An optional column that is set to 0 or False is kept, because its value is wrapped in a list.
+    # Optional columns hold lists, so the values [0] and [False] are still written.
     row = {column: _encode_value(value) for column, value in part.columns.items() if value}
     for column, parts in part.parts.items():
         if parts:
@@ -83,9 +82,9 @@ def _insert_rows(part: Part, made: list[Operation], scope: str, uuids: Iterator[
 def _update_rows(
     desired: Part, stored: Part, made: list[Operation], scope: str, uuids: Iterator[UUID]
 ) -> None:
-    """Build the OVSDB operations that update a row and its nested rows, and append them to `made`.
+    """Append to the list `made` the OVSDB operations that update a row and its child rows.
 
-    A removed nested row needs no delete operation, because ovsdb-server deletes unreferenced rows.
+    Child rows are never deleted explicitly, because ovsdb-server deletes rows that nothing refers to.
     """
     changed = {
         column: _encode_value(value)

@@ -105,23 +105,22 @@ class Part:
         return result
 
     def renewed(self, columns: dict[str, Value], parts: dict[str, dict[Key, Part]]) -> Part:
-        """Return an updated copy of this database row, keeping the cached results that are still valid."""
+        """Return a copy of this row with new values. Cached data is carried over if it is still valid."""
         is_decoded_topology = self.table is TOPOLOGY and self.decoded is not None
         former = (self.decoded, self.values or {}) if is_decoded_topology else self.former
         if columns.get(EXTRA_KEYS) != self.columns.get(EXTRA_KEYS):
-            # Decode from scratch, so that a deleted setting does not survive in the cached object.
+            # Discard the cached object, because it may contain a setting that has been deleted.
             former = None
-        # Keep the decoded object if only metadata, such as its line number in the file, has changed.
-        # The flows of an unchanged object need not be compiled again.
+        # Reuse the cached object if only metadata, such as its line number, has changed.
+        # Reusing the object avoids recompiling its OpenFlow flows.
         is_unchanged = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
         decoded = self.decoded if is_unchanged else None
         return Part(self.table, columns, parts, self.row, decoded, former=former, kept=self.kept)
 
     def keep(self) -> None:
-        """Fill the decoding cache with the Python objects from which these rows were encoded.
+        """Cache the original Python objects of these rows, to avoid decoding and compiling them again.
 
-        The daemon then does not have to decode and compile the objects again. Call this method only after the
-        database has stored exactly these rows.
+        Call this method only after the database has stored the rows unchanged.
         """
         if self.table is TOPOLOGY:
             names = (*self.table.columns, *held_attributes(self.table))
@@ -166,8 +165,8 @@ def to_part(
 ) -> Part:
     """Encode a topology as database rows.
 
-    The caller must fill in the columns `generation` and `revision`. `home` is the default host for nodes.
-    `stored` holds the existing rows, whose sort positions are reused if possible.
+    Nodes without a host are placed on the host `home`. Pass the existing rows as `stored` to preserve their
+    sort keys. Afterwards, the caller must set the columns `generation` and `revision`.
     """
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", sources)
     for part in root.parts[NETWORKS].values():
@@ -273,9 +272,9 @@ def _rate_limit_rows(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) ->
 
 
 def meters_of(root: Part) -> dict[str, int]:
-    """Return the stored meter number of each interface and uplink that has a meter.
+    """Return the OpenFlow meter number of each rate-limited interface and uplink.
 
-    The column stores the number plus 1, because the value 0 means that there is no meter.
+    The database stores meter N as N + 1, because 0 means 'no meter'.
     """
     return root.work_out("meters", _meters, root.parts[UPLINKS], *_endpoint_nodes(root))
 
@@ -286,7 +285,7 @@ def _meters(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str
 
 
 class _Item(NamedTuple):
-    """A topology object to encode, such as a node, with its name and its list index (`rank`)."""
+    """An object, such as a node, to be converted to a database row. `rank` is its list index."""
 
     name: str
     rank: int
@@ -327,9 +326,9 @@ def _encoders(table: Table) -> tuple[tuple[str, str, Callable[[Any], Value]], ..
 
 
 def _items(held: ChildColumn, value: Any) -> list[_Item]:
-    """Return the objects in `value` that are stored in the database column `held`.
+    """Select the objects that belong in a given database column.
 
-    For example, if `value` contains all nodes and the column is `bridges`, only the bridges are returned.
+    For example, for the column `bridges`, select the bridges from all nodes of the topology.
     """
     if held.form == "single":
         pairs: Iterable[tuple[str, Any]] = () if value is None else (("", value),)
@@ -346,10 +345,10 @@ def _items(held: ChildColumn, value: Any) -> list[_Item]:
 
 @cache
 def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
-    """Group the child columns of a table by the model attribute that they store.
+    """Map each model attribute to the database columns that refer to its child rows.
 
-    For example, the attribute `nodes` is split over the columns `bridges`, `vms` and others. The rows of one
-    attribute are sorted together, across its columns.
+    For example, `nodes` maps to the columns `bridges`, `vms` and others. All rows of one attribute share a
+    single sort order.
     """
     result: dict[str, list[ChildColumn]] = {}
     for held in table.holds:

@@ -24,7 +24,8 @@ The gap leaves room to insert several rules at the same point, as users often do
 def allocate_rule_numbers(acls: Acls, former: Acls, places: Places) -> dict[str, tuple[int, ...]]:
     """Assign a sequence number to every ACL rule, renumbering as few existing rules as possible.
 
-    An edited rule keeps its number. `former` contains the current rules, and `places` contains their numbers.
+    `former` holds the ACLs before the change, and `places` holds their sequence numbers. Editing a rule does
+    not change its number.
     """
     return {
         name: _renumber_rules(rules, former[name], rule_sequence_numbers(former, places, name))
@@ -48,9 +49,9 @@ def _renumber_rules(rules: Sequence[Rule], former: Sequence[Rule], places: Seque
 
 
 def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
-    """Complete a list of ACL sequence numbers, in which None marks a rule that has no number yet.
+    """Replace each None in a list of ACL sequence numbers with a number, so that the list ascends.
 
-    The result is ascending. An existing number is kept if it leaves enough room for the rules around it.
+    Existing numbers change only if they are out of order or too close together to fit the new numbers.
     """
     retained = [(index, places[index] or 0) for index in reversed([*_retained_indexes(places)])]
     filled: list[int] = []
@@ -63,16 +64,18 @@ def _fill_numbers(places: Sequence[int | None]) -> tuple[int, ...]:
 
 
 def _retained_indexes(places: Sequence[int | None]) -> Iterator[int]:
-    """Yield the indexes of the largest set of rules that can keep their numbers, in reverse order.
+    """Yield the indexes of the ACL rules that can keep their sequence numbers, last rule first.
 
-    Define the offset of a rule as its sequence number minus its index. Two rules leave enough numbers for the
-    rules between them if the offset does not decrease. The result is therefore a longest non-decreasing
-    subsequence of the offsets (Fredman 1975).
+    Two rules can keep their numbers only if the rules between them fit. For example, the numbers 10 and 12
+    leave room for one rule. In general, `number - index` must not decrease.
+
+    To keep as many numbers as possible, this function finds a longest non-decreasing subsequence of `number -
+    index` (Fredman 1975).
     """
     valid_offsets = range(1, MAX_RULES - len(places) + 2)
-    # `lowest[n]` is the smallest final offset among the subsequences of length n + 1 found so far.
+    # `lowest[n]` is the smallest value that ends a non-decreasing subsequence of length n + 1.
     lowest: list[int] = []
-    last: list[int] = []  # `last[n]` is the index of the rule whose offset is `lowest[n]`.
+    last: list[int] = []  # `last[n]` is the index of the ACL rule that produced `lowest[n]`.
     predecessors: dict[int, int] = {}
     for index, place in enumerate(places):
         if place is None or place - index not in valid_offsets:

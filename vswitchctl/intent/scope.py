@@ -49,10 +49,10 @@ class Scope:
         self._request_rows()
 
     def follow(self) -> bool:
-        """Request the rows of new topologies, and return whether any requested rows have yet to arrive.
+        """Subscribe to the database rows of new topologies. Return True while rows are still missing.
 
-        The server first sends only the Topology row. The topology's networks, nodes and links always arrive
-        later.
+        At first, the server sends only a topology's main row. Its networks, nodes and links arrive after the
+        subscription.
         """
         topologies = frozenset(row.name for row in self._replica.tables[TOPOLOGY.name].rows.values())
         if topologies != self._topologies:

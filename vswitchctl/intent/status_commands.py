@@ -39,10 +39,10 @@ class ReportCommand(IntentCommand):
 
 
 class ReportRemovalCommand(IntentCommand):
-    """Deletes this host's status reports for the topologies that were removed from this host.
+    """Confirms that this host has removed topologies, by deleting their status reports.
 
-    Other hosts wait for the deletion (see `await_removal`). If a removal has failed, the command reports the
-    failure instead.
+    Other hosts wait for this confirmation (see `await_removal`). If a topology could not be removed, its
+    report shows the error instead.
     """
 
     def __init__(
@@ -54,8 +54,8 @@ class ReportRemovalCommand(IntentCommand):
     ) -> None:
         """Prepare to delete this host's status reports for removed topologies.
 
-        `there` lists the topologies that remain on this host. `failed` gives the error message for each
-        topology whose removal failed.
+        The argument `there` names the topologies that still exist on this host. `failed` maps topology names
+        to removal errors.
         """
         self._replica = replica
         self._host = host
@@ -174,10 +174,10 @@ def _row_matches(row: Any, columns: Mapping[str, Value]) -> bool:
 def await_removal(
     replica: Replica, topology: str, hosts: Collection[str], generation: int
 ) -> Iterator[Operation]:
-    """Yield OVSDB operations that mark the removal of a topology as pending on each host.
+    """Yield OVSDB operations that record which hosts still have to remove a topology.
 
-    Each host gets a status row, and deletes the row once it has removed the topology. Hosts that have never
-    run a daemon are skipped.
+    The operations insert one status row for each registered host. A host deletes its row when it has removed
+    the topology.
     """
     for host in sorted({row.name for row in replica.hosts()} & set(hosts)):
         where = [["topology", "==", topology], ["host", "==", host]]

@@ -169,7 +169,7 @@ PORT_GROUP = Table(
         **_DESCRIPTION_COLUMNS,
     },
     entity="networks/{parent}/{name}",
-    # The DHCP settings of a port group are stored in the network's row. See `port_group_dhcp.py`.
+    # Store a port group's DHCP settings in the row of its network (see `port_group_dhcp.py`).
     in_parent=("dhcp",),
     holds=(ChildColumn("allowed", "ordered", ALLOWED_PAIR, "allowed"),),
 )
@@ -369,7 +369,7 @@ ACL_RULE = Table(
     stored=("position", "source", "place"),
     identity="",
     entity="acls/{parent}/{number}",
-    # The ovs library does not support Python keywords such as `from` as column names.
+    # Rename the columns, because the ovs library cannot handle Python keywords such as `from`.
     renamed={"from": "peer_from", "to": "peer_to", "log": "log_rate"},
 )
 ACL = Table(
@@ -436,7 +436,7 @@ CLAIM = Table(
 CLAIMS = "claims"
 """The column that lists the resources, such as host devices, that a topology has reserved.
 
-The column is not in `TOPOLOGY.holds`, because its content is computed and has no model attribute.
+The list is computed and is not part of the `Topology` model, so the table definition below omits it.
 """
 
 TOPOLOGY = Table(
@@ -466,11 +466,10 @@ TOPOLOGY = Table(
     ),
 )
 UNSCOPED_TABLES = frozenset((TOPOLOGY, CLAIM))
-"""The tables that have no need for the column `scope`.
+"""The tables without a `scope` column.
 
-In other tables, `scope` names a row's topology, so that a host can replicate only its own topologies.
-Topology rows are filtered by their list of hosts instead. Claim rows are needed only by clients that write
-topologies.
+In other tables, `scope` holds the topology's name, so that a host can subscribe to selected topologies. The
+Topology table is filtered by host instead. The Claim table is read only by clients that write topologies.
 """
 
 HOST = "Host"
@@ -478,7 +477,7 @@ APPLIED = "Applied"
 FAILED_TUNNEL, MOVE, ARRIVAL = "Failed_Tunnel", "Move", "Arrival"
 """Hosts report failed tunnels and migrating VMs in these tables. See `own_rows.py`."""
 MEMBER = "Member"
-"""Table Member lists the NICs that joined a network through libvirt. See `member_rows.py`."""
+"""The table of the VM NICs that users attached to a network in libvirt. See `member_rows.py`."""
 MIGRATION, DEPARTURE = "Migration", "Departure"
 """Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
 HOST_REPORT_TABLES: Final = {
@@ -493,7 +492,7 @@ STATUS_TABLES = frozenset((HOST, APPLIED, TOKENS, ROLES, PERMISSIONS))
 STATUS_COLUMNS = frozenset(("applied",))
 """The tables and columns that store status or access rights rather than topology settings.
 
-The column `applied` of table Topology is where daemons reported their status before schema 1.10.
+`applied` is a legacy column of the Topology table. It held the status of the hosts before schema 1.10.
 """
 
 HISTORY = "History"
@@ -501,4 +500,4 @@ GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
 """Table Confirmation lists the topology changes that are rolled back unless the user confirms them."""
 NON_INTENT_TABLES = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
-"""A change to a table in this set does not affect the current topologies."""
+"""The tables that can change without affecting the configuration of any topology."""

@@ -21,7 +21,7 @@ class AddTokenCommand(IntentCommand):
         token, table = self._token, txn.idl.tables[TOKENS]
         for row in table.rows.values():
             if row.id == token.id:
-                return  # An earlier attempt stored the token, but the server's reply was lost.
+                return  # This is a retry, and the first attempt already stored the token.
             if row.name == token.name:
                 raise Conflict(
                     f"a token named '{token.name}' already exists",

@@ -106,8 +106,10 @@ class TopologyStore(IntentClient):
     def delete(self, name: str, *, expected_generation: int | None = None, unconfirmed: bool = False) -> None:
         """Delete a topology from the database, but keep its change history.
 
-        `unconfirmed` marks the automatic rollback of an unconfirmed change. Raises Outdated if the stored
-        version is not `expected_generation`. Also raises NotFound, Unreachable and ApplyError.
+        Set `unconfirmed` if the topology is deleted because the user did not confirm it in time.
+
+        Raises Outdated if the stored version is not `expected_generation`. May also raise NotFound,
+        Unreachable or ApplyError.
         """
         with self._reading():
             part = self._replica.part(name)

@@ -67,7 +67,7 @@ class DocumentWrite:
     topology: Topology
     sources: Mapping[str, str]
     exact: bool = False
-    """If true, delete every node that `topology` does not list, even nodes added by separate requests."""
+    """If true, nodes that were added outside the topology file are deleted instead of preserved."""
 
 
 @dataclass(frozen=True)
@@ -83,10 +83,10 @@ class EntityWrite:
     check: Callable[[Stored, ChangeSet], None] = lambda *_: None
     """A callback that can reject the change by raising an error. It runs only if the topology changes."""
     reads_members: bool = True
-    """Whether the change depends on the VM NICs that joined a network through libvirt.
+    """True if computing the change requires the list of VM NICs that were attached through libvirt.
 
-    If true, the request's callbacks receive these NICs in `Stored.members`, and the write is retried if the
-    NICs change concurrently.
+    `make_change` and `check` then receive the list in `Stored.members`. If the list changes during the write,
+    the write is retried.
     """
 
 
@@ -170,15 +170,15 @@ class WriteCommand(IntentCommand):
             txn.add_op(operation)
         if old_rows is None:
             self._replica.expect(rows)
-        # Set `self.row` so that the cache can track whether all columns of the topology are filled in.
-        # Use None after a partial write without changes, which says nothing about empty columns.
+        # Remember the topology's row UUID, which the caller passes to `Replica.wrote`.
+        # If a partial update changed nothing, there is no write to record, so store None.
         self.row = (old_rows or rows).row if rows_differ or self.is_document else None
 
     def _document_change(self, request: DocumentWrite, before: Stored | None) -> _Change:
         """Compute the changes that turn the stored topology into the requested topology.
 
-        Automatic IP addresses are assigned first. Nodes that were added individually are kept unless
-        `request.exact` is set.
+        This method also assigns the automatic IP addresses. Nodes that were added outside the topology file
+        are deleted only if `request.exact` is true.
         """
         topology, sources = request.topology, request.sources
         if (
@@ -278,13 +278,13 @@ class WriteCommand(IntentCommand):
         self, change: ChangeSet, before: Stored | None, after: Stored, past: StoredHistory | None
     ) -> list[Operation]:
         """Return the OVSDB operations that record a change and its undo patch in the topology's history."""
-        # To save space, the history omits the order of nodes and links if only one node is written.
-        # As a result, undoing the deletion of one node puts that node at the end of the node list.
+        # To save space, do not record the order of all nodes and links when a single node changes.
+        # If a single deleted node is restored, it therefore appears at the end of the node list.
         ordered = SECTIONS if self.is_document else {*POLICY_SECTIONS, *change.order}
         if before is None:
             old, new = Form(), outline_of(after.topology)
         else:
-            # Compare the stored 'file:line' locations, which cover only the objects that exist.
+            # Recompute which source locations changed, ignoring objects that do not exist.
             if after.sources is not before.sources:
                 change = replace(change, sources=source_changes(after.sources, before.sources))
             if after.generation == before.generation:
@@ -322,16 +322,16 @@ def _refuse_missing_entities(change: ChangeSet, topology: Topology) -> None:
 def _amend_history(
     change: ChangeSet, before: Stored, after: Stored, past: StoredHistory | None
 ) -> list[Operation]:
-    """Return the OVSDB operations that adjust a topology's history after a cosmetic edit.
+    """Return the OVSDB operations that update the history after a topology file was only rearranged.
 
-    A cosmetic edit only moves or reorders definitions in the topology file. It creates no new version, so the
-    patch that restores the previous version must be updated instead.
+    Moving definitions within the file creates no new version of the topology. However, the latest undo patch
+    must be adjusted to the new order and line numbers.
     """
     previous = before.generation - 1
     if past is None or not past.fits(before.generation) or previous not in past.rows:
         return []
-    # If nothing was reordered, only the 'file:line' locations in the undo patch need an update.
-    # In a cosmetic edit, `change.entities` lists a node only if its interfaces were reordered.
+    # If the order of all objects is unchanged, update only the line numbers in the undo patch.
+    # At this point, 'nodes' in `change.entities` means that a node's interfaces were reordered.
     if not change.order and "nodes" not in change.entities:
         return replace_patch_operations(past, adapt_patch_to_sources(past.back(previous), change, before))
     old = past.form(form_of(before.topology, before.sources), previous)

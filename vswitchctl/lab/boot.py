@@ -81,7 +81,7 @@ def _set_up(directory: Path) -> None:
     mount("sysfs", "/sys", "sysfs")  # Make /sys show the lab host's own network devices.
     mount("tmpfs", "/run", "tmpfs", "mode=755")
     Path("/run/netns").mkdir()
-    # Let tools such as ovs-vsctl(8) find the daemon's Open vSwitch sockets at the standard path.
+    # Create a symlink, so that tools such as ovs-vsctl(8) find the Open vSwitch sockets.
     Path("/run/openvswitch").symlink_to("vswitchctl/ovs")
     socket.sethostname(directory.name)
 

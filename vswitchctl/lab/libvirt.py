@@ -13,12 +13,12 @@ START: Final = ("libvirtd", "--daemon", "--pid-file=/run/libvirtd.pid")
 LISTEN: Final = "--listen"
 """This option makes libvirtd accept connections from other hosts.
 
-With this option, libvirtd fails on a host that has only loopback addresses (see AI_ADDRCONFIG in
+Do not use it on a host that has only loopback addresses, because libvirtd fails there (see AI_ADDRCONFIG in
 getaddrinfo(3)).
 """
 
-# libvirtd needs no authentication, because only lab hosts can reach the management network.
-# The root user of one lab host already has root access to all lab hosts.
+# Disable libvirtd's authentication, because only lab hosts can connect to libvirtd.
+# Authentication would add no security, since root on one lab host controls all lab hosts.
 _LIBVIRTD_CONF: Final = """\
 host_uuid = "{uuid}"
 listen_tls = 0
@@ -54,7 +54,7 @@ def files(name: str, address: str) -> dict[str, str]:
         "etc/libvirt/libvirtd.conf": _LIBVIRTD_CONF.format(uuid=host_uuid, address=address),
         "etc/libvirt/qemu.conf": QEMU_CONF,
         "var/log/libvirt/libvirtd.log": "",  # Create the log directory, because libvirtd does not.
-        "var/lib/libvirt/boot/.keep": "",  # `virt-install --cloud-init` needs this directory.
+        "var/lib/libvirt/boot/.keep": "",  # Create the directory that `virt-install --cloud-init` needs.
         "etc/passwd": _read_with_owner_entry(Path("/etc/passwd"), f"{_OWNER}:x:64055:64055::/:/bin/false"),
         "etc/group": _read_with_owner_entry(Path("/etc/group"), f"{_OWNER}:x:64055:"),
     }

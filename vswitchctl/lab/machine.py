@@ -59,9 +59,10 @@ class InitProcess(NamedTuple):
 
 
 class _Process(NamedTuple):
-    """A process that belongs to a lab host.
+    """A process on a lab host.
 
-    `inside` is the PID in the lab host's namespace. `runs` is false if the process is a zombie or dead.
+    The field `inside` is the PID as seen from within the lab host. The field `runs` is false once the process
+    has exited.
     """
 
     pid: int
@@ -115,7 +116,7 @@ class Machine:
             except ProcessLookupError:
                 continue
             try:
-                # Check again that the PID holds the lock, in case the PID was reused before pidfd_open.
+                # Look up init's PID again, in case another process reused the PID before `pidfd_open`.
                 if self.pid == pid:
                     yield InitProcess(pid, handle)
                     return
@@ -167,8 +168,8 @@ class Machine:
             poll = select.poll()
             poll.register(init.pidfd, select.POLLIN)
             # Treat the lab host as stopped once init has exited or only zombie processes remain.
-            # The init process cannot exit until all other processes of the lab host have been reaped.
-            # In a container, a command that was started from outside the lab host may never be reaped.
+            # Init may never exit, because the kernel makes it wait until all zombies have been reaped.
+            # If the lab runs in a container, commands started from outside may stay zombies forever.
             for seconds in (REAP_TIMEOUT, KILL_TIMEOUT):
                 if poll.poll(seconds * 1000) or not any(
                     process.runs for process in _list_processes(init.pid)
@@ -276,8 +277,8 @@ def _list_processes(first: int) -> Iterator[_Process]:
         namespace_inode = Path(f"/proc/{first}/ns/pid").stat().st_ino
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit() and int(entry.name) != first:
-                # If the lab runs in a container, even root may be denied access to the container's PID 1.
-                # The container's PID 1 belongs to no lab host, so it can be skipped.
+                # Skip processes that have exited or cannot be inspected.
+                # In a container, even root may be unable to inspect PID 1, which is not part of the lab.
                 with suppress(FileNotFoundError, ProcessLookupError, PermissionError):
                     if (entry / "ns" / "pid").stat().st_ino == namespace_inode:
                         yield _parse_process_status(int(entry.name), (entry / "status").read_text())

@@ -22,10 +22,10 @@ PhysicalSwitch = tuple[tuple[str, str], ...]
 def physical_switches(topology: Topology, devices: Mapping[str, str]) -> tuple[PhysicalSwitch, ...]:
     """Return the physical switches that the lab must emulate for the topology's LANs.
 
-    LANs that share an uplink share one switch. A LAN that is connected to only one host gets no switch.
+    Only a LAN that connects several hosts needs a switch. LANs on the same uplink use the same switch.
 
-    `devices` names the NIC that carries each host's tunnel traffic. These NICs get no switch port, because
-    they are already connected to the underlay network.
+    `devices` maps each host to its tunnel NIC. Tunnel NICs are skipped, because they are already connected to
+    the underlay network.
     """
     lans, node_hosts = wires(topology).lans, placement(topology)
     graph = nx.Graph((uplink, lan) for uplinks in lans.values() for uplink, lan in uplinks.items())
@@ -50,9 +50,9 @@ The subnets are reserved by RFC 3927, RFC 2544 and RFC 6598.
 """
 
 DEFAULT_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
-"""The default prefix lengths for the IPv4 and IPv6 addresses of hosts.
+"""The prefix lengths for host addresses that were given without one, keyed by IP version.
 
-All addresses without a prefix length must fit in one subnet. The lab shortens the prefix if they do not fit.
+The lab uses a shorter prefix if that is necessary to put all these addresses in one subnet.
 """
 
 _Address = IPv4Address | IPv6Address
@@ -274,9 +274,9 @@ def _management_network(hosts: dict[str, Host], addresses: Iterable[str]) -> Any
 
 
 def _plan_segments(subnets: list[str], hosts: tuple[LabHost, ...]) -> tuple[tuple[str, ...], ...]:
-    """Return the router addresses that the lab's underlay network needs in each subnet.
+    """Return the addresses of the lab's emulated router in each underlay subnet.
 
-    The underlay emulates a router for every next hop in the hosts' routes that is not itself a lab host.
+    The router gets every next-hop address in the hosts' routes, except addresses that belong to lab hosts.
     """
     host_addresses = {str(ip_interface(host.address).ip) for host in hosts if host.address is not None}
     hops = dict.fromkeys(via for host in hosts for _, via in host.routes if via not in host_addresses)

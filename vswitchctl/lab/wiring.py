@@ -1,8 +1,10 @@
-"""Build the underlay of a lab from veth pairs, Linux bridges and a router, and inject link faults.
+"""Build the networks that connect the hosts of a lab, and inject link faults.
 
-Each lab host has one link to the underlay and one link to the management network. Both links end at Linux
-bridges in a separate underlay container. The bridges cannot be on the real host, because Docker's firewall
-rules also apply to bridged packets. Those rules would pass ARP but drop IP packets.
+Each lab host has two veth links: one for tunnel traffic (the underlay) and one for management. The links
+connect to Linux bridges.
+
+The bridges are in a container of their own. On the real host, Docker's firewall rules would drop the bridged
+IP packets.
 """
 
 from __future__ import annotations
@@ -91,7 +93,7 @@ class Underlay:
 
     def _create_bridges(self) -> None:
         if IPV6_ADDR_GEN_MODE.exists():
-            # Mode 1 disables IPv6 link-local addresses, so that the underlay sends no packets of its own.
+            # Disable IPv6 link-local addresses, so that the bridges generate no traffic themselves.
             IPV6_ADDR_GEN_MODE.write_text("1")
         kernel.enable_forwarding()
         with IPRoute() as links:
@@ -232,7 +234,7 @@ def _configure(host: LabHost, management_prefix: int) -> None:
             for to, via in host.routes:
                 links.route("replace", dst=to, gateway=via)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        # Disable checksum offload, because the receiving host's userspace datapath needs complete checksums.
+        # Disable checksum offload, because the Open vSwitch userspace datapath does not support it.
         kernel.set_tx_checksum(any_socket.fileno(), host.device, False)
 
 

@@ -37,10 +37,10 @@ LOG = logging.getLogger(__name__)
 MACS_ROUTE = "/api/v1/macs"
 
 ANNOUNCED_STATES = (GuestState.RUNNING, GuestState.COMING)
-"""The states in which a VM that has migrated to this host is announced with RARP.
+"""This host sends RARP frames for a migrated VM as soon as the VM is in one of these states.
 
-The host does not wait for the VM to resume. Physical switches keep sending the VM's traffic to the old host
-until they see the RARP frames, and that traffic is lost.
+The VM may still be paused. Waiting would lose traffic, because physical switches forward to the old host
+until they see the frames.
 """
 
 _Key = tuple[str, str]
@@ -83,7 +83,7 @@ class ArrivedVms:
         Return, for each VM, how many dynamically learned MAC addresses were announced.
         """
         guests, announced = tuple(guests), {}
-        if self._known is None:  # At startup, skip the RARP frames for VMs that have never migrated.
+        if self._known is None:  # At startup, send RARP frames only for VMs that have migrated.
             self._known = {_key(guest) for guest in guests if guest.at == self.host and not guest.moves}
         for guest in guests:
             stored, key = intent.get(guest.topology), _key(guest)

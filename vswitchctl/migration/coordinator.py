@@ -87,7 +87,7 @@ class MigrationCoordinator(Watcher):
         self.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the worker if a reconcile pass may have created the port of an incoming VM."""
+        """Wake the migration thread if the switch has changed, since an incoming VM may now have a port."""
         if after.changes or not same(_ports(before), _ports(after)):
             self.wake()
 
@@ -168,8 +168,8 @@ class MigrationCoordinator(Watcher):
 
 
 def _ports(done: Pass) -> tuple[object, ...]:
-    """Return the actual and the desired OVS ports of a reconcile pass.
+    """Return the actual and the desired OVS ports from one run of the reconcile loop.
 
-    To detect port changes, compare each of the two values with `is` against an earlier result.
+    Callers detect port changes by comparing these objects by identity.
     """
     return done.ovs and done.ovs.ofports, done.desired.ovs.ports

@@ -39,8 +39,8 @@ class _OutgoingMigration:
 class OutgoingMigrations:
     """Tracks the migrations away from this host.
 
-    Only the thread of the migration coordinator may use this object. The exception is the queue `aborted`, to
-    which any thread may add the ID of a migration that an operator has aborted.
+    This class is not thread-safe, so use it only in the migration coordinator's thread. Other threads may
+    only add migration IDs to the queue `aborted`.
     """
 
     def __init__(
@@ -48,8 +48,8 @@ class OutgoingMigrations:
     ) -> None:
         """Create a tracker for the outgoing migrations of `host`.
 
-        The callback `handover` returns the UUID of the database row that stores a `Move`. The callback
-        `paused` returns a VM's downtime, as measured by libvirt.
+        `handover` is a function that looks up the database UUID of a VM's move. `paused` is a function that
+        gets a VM's downtime from libvirt.
         """
         self.kept: tuple[Departure, ...] = ()
         self.aborted: Queue[str] = Queue()
@@ -62,7 +62,7 @@ class OutgoingMigrations:
 
     @property
     def waiting(self) -> bool:
-        """Return whether libvirt has yet to report the downtime of a VM that has left this host."""
+        """Return True while this host waits for libvirt to report the downtime of a migrated VM."""
         return bool(self._awaiting_downtime)
 
     def begin(self, guests: Iterable[Guest]) -> None:

@@ -91,7 +91,7 @@ class Evacuation:
         request = MigrationRequest(to=to, **self._request.way())
         for step in self._migrate(guest, request):
             self._report_progress(guest, to, step)
-            # Abort again at each progress message, because an abort has no effect before a migration starts.
+            # Repeat the abort request, because it is ignored if the migration has not started yet.
             if self._stopping.is_set() and step.phase != "done":
                 self._abort(guest)
 

@@ -77,7 +77,7 @@ class Transfer(NamedTuple):
 class _ZoneConnections:
     """The conntrack entries that were copied for one interface of a migrating VM.
 
-    `left` counts the entries that could not be copied, by reason.
+    The field `left` maps each failure reason to the number of entries that were not copied.
     """
 
     connections: set[tuple[object, ...]] = field(default_factory=set)
@@ -121,8 +121,8 @@ class MigrationHistory:
     ) -> None:
         """Create the migration history of `host`.
 
-        The callback `keep` queues the records for writing to the database, and must not block. The callback
-        `paused` returns the downtime that libvirt measured for a VM.
+        `keep` is a function that queues records for the database. It must not block. `paused` is a function
+        that gets a VM's downtime from libvirt.
         """
         self._host = host
         self._store = store
@@ -147,7 +147,7 @@ class MigrationHistory:
             key, move = (guest.topology, guest.node), find_last_handover(guest)
             migration, number = self._ways.get(key), 0 if move is None else move.number
             self._handover_numbers[key] = number
-            # Also start a record after a completed move, because namespaces arrive without prior notice.
+            # A network namespace moves here without warning, so detect its migration after the fact.
             is_new_handover = (
                 former_numbers is not None and guest.at == self._host and number > former_numbers.get(key, 0)
             )
@@ -172,9 +172,9 @@ class MigrationHistory:
         return {key for key, migration in self._ways.items() if migration.record.open}
 
     def announced(self, guests: Mapping[tuple[str, str], int]) -> None:
-        """Record that this host has announced the MAC addresses of arrived VMs.
+        """Record that this host has sent RARP frames for VMs that migrated here.
 
-        `guests` maps (topology, node) to the number of learned MAC addresses that were announced for the VM.
+        `guests` maps each VM to the number of dynamically learned MAC addresses in those frames.
         """
         for key, macs in guests.items():
             migration = self._ways.get(key)
@@ -228,7 +228,7 @@ class MigrationHistory:
                 }
             if migration.record != former:
                 self._publish_record(former, migration.record)
-                # Skip database writes during the VM's switchover, because they would delay the source host.
+                # Do not write to the database while the VM switches hosts, to avoid slowing the source host.
                 needs_write |= migration.record.at(Step.HANDED_OVER) is None or not migration.record.open
             if not migration.record.open:
                 migration.taken = {}
@@ -239,7 +239,7 @@ class MigrationHistory:
 
     @property
     def waiting(self) -> bool:
-        """Return whether libvirt has yet to report the downtime of a VM that has left this host."""
+        """Return True while this host waits for libvirt to report the downtime of a migrated VM."""
         return self._departures.waiting
 
     def aborted(self, migration: str) -> None:
@@ -250,7 +250,7 @@ class MigrationHistory:
         self._departures.aborted.put(migration)
 
     def renewed(self, zones: Collection[int]) -> None:
-        """Record that the copied connections in `zones` have all seen traffic since the VM migrated."""
+        """Record that all migrated connections in the given conntrack zones have carried traffic again."""
         for key, migration in list(self._ways.items()):
             if migration.record.open or migration.unrenewed.isdisjoint(zones):
                 continue

@@ -40,19 +40,19 @@ from vswitchctl.worker import RETRY_SECONDS, Worker
 LOG = logging.getLogger(__name__)
 
 RENEWAL_CHECK_INTERVAL = 10.0
-"""How often, in seconds, to check whether traffic has refreshed a migrated VM's conntrack entries."""
+"""The seconds between checks of whether a migrated VM's connections have carried traffic again."""
 
 PEER_CLIENT_DELAY = 10.0
-"""The seconds after startup at which the daemon creates its HTTP client for other hosts.
+"""The daemon waits this many seconds before it creates its HTTP client for other hosts.
 
-The delay keeps this work out of the busy startup phase.
+Creating the client at once would slow the daemon's startup.
 """
 
 FINAL_TRANSFER_TIMEOUT = scaled(30.0)
-"""How long, in seconds, to retry fetching a migrated VM's last conntrack updates.
+"""The timeout, in seconds, for fetching the final conntrack changes from a VM's old host.
 
-Further retries would gain little. UDP and ICMP entries have expired by then, and TCP connections keep working
-with the entries that were copied earlier.
+A longer timeout would not help. UDP and ICMP entries expire within this time, and TCP connections work
+without the final changes.
 """
 
 _Key = tuple[str, str]
@@ -121,8 +121,8 @@ class ConnectionReceiver:
     def expect(self, guests: Collection[Guest], arrivals: Collection[Arrival]) -> None:
         """Schedule the copying of conntrack entries for the VMs that are migrating to this host.
 
-        Call this method before writing `arrivals` to the database. That write allows the source host to hand
-        the VMs over at any time, so the copying must already be scheduled.
+        Call this method before writing `arrivals` to the database. After that write, the VMs can switch to
+        this host at any moment.
         """
         expected_keys, intent = {(arrival.topology, arrival.node) for arrival in arrivals}, self.read()
         moves = {move for guest in guests for move in guest.moves}
@@ -130,7 +130,7 @@ class ConnectionReceiver:
         for guest in guests:
             source = guest.at
             if (guest.topology, guest.node) not in expected_keys:
-                # Detect an incoming namespace by its Move record, because it is never listed in `arrivals`.
+                # `arrivals` lists only VMs, so check whether a network namespace has just moved to this host.
                 last_move = max(guest.moves, key=lambda move: move.number, default=None)
                 if guest.domain or guest.at != self.loop.host or guest.ported or last_move not in unseen:
                     continue
@@ -152,7 +152,7 @@ class ConnectionReceiver:
             return {(topology, split_end(end)[0]) for topology, end in self._coming}
 
     def tell(self, migrations: MigrationHistory) -> None:
-        """Pass the new results of copying conntrack entries to the migration history."""
+        """Record the results of the latest conntrack transfers in the migration history."""
         with self._lock:
             (transfers, self._took), (renewed, self._renewed) = (self._took, []), (self._renewed, set())
         for transfer in transfers:
@@ -195,7 +195,7 @@ class ConnectionReceiver:
                 interface = self._coming.get((guest.topology, end))
                 if interface is None:
                     continue
-                # Copy entries only after the port's setup, because the setup flushes the conntrack zone.
+                # Wait until the VM's port is set up, because the setup would flush copied conntrack entries.
                 is_ready = guest.ported and self.loop.snapshot().has_zone(zone, interface.owner)
                 is_local, is_done = is_ready and guest.at == self.loop.host, guest.state is GuestState.ABSENT
                 if is_local or (is_ready and time.monotonic() - interface.read >= REFRESH_INTERVAL):
@@ -216,7 +216,7 @@ class ConnectionReceiver:
         try:
             if table is not None:
                 table.empty(zone)
-        # A failed flush is harmless, because the zone is flushed again before the VM's next migration here.
+        # Only log the error, because the next migration to this host flushes the conntrack zone anyway.
         except VswitchctlError as error:
             LOG.warning(
                 "the migration of interface '%s' to this host did not complete, and the conntrack entries "
@@ -262,7 +262,7 @@ class ConnectionReceiver:
         if table is None:
             return None
         # Flush the conntrack zone before contacting the source host, which may be slow to reply.
-        # A flush after the reply could delete connections that the VM has already opened on this host.
+        # Flushing later could delete new connections that the VM has opened in the meantime.
         if not interface.emptied:
             table.empty(zone)
             interface.emptied = True
@@ -284,10 +284,10 @@ class ConnectionReceiver:
         )  # fmt: skip
 
     def _release_renewed_zones(self) -> None:
-        """Delete the temporary OpenFlow flows that keep a migrated VM's connections working.
+        """Delete the temporary OpenFlow flows for migrated connections once they are no longer needed.
 
-        The flows of a conntrack zone are deleted once every copied connection in the zone has seen traffic on
-        this host.
+        A conntrack zone needs these flows until each migrated connection in it has carried traffic on this
+        host.
         """
         table = connection_table(self.loop, self.appctl) if self._transferred_zones else None
         if table is None:
@@ -305,7 +305,7 @@ class ConnectionReceiver:
 
 
 def _has_timed_out(interface: _IncomingInterface) -> bool:
-    """Return whether it is time to give up fetching an interface's last conntrack updates."""
+    """Check whether fetching the final conntrack changes from the source host has timed out."""
     now = time.monotonic()
     interface.since = interface.since or now
     if now - interface.since < FINAL_TRANSFER_TIMEOUT:

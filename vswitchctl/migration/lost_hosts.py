@@ -43,7 +43,10 @@ class LostHosts:
         return bool(self._since)
 
     def mark_lost(self, guests: Iterable[Guest]) -> Iterator[Guest]:
-        """Yield the given VMs, and set `lost` on each VM that runs here but is assigned to a dead host."""
+        """Yield all given VMs, and mark the VMs that this host must take back from a dead host.
+
+        A VM gets `lost=True` if it runs here while the database assigns it to the dead host.
+        """
         now, before = time.monotonic(), self._since
         self._since = {}
         for guest in guests:

@@ -26,10 +26,10 @@ def with_record(
     names: Collection[str],
     aborted: Callable[[str], None],
 ) -> Generator[MigrationProgress, None, None]:
-    """Yield a migration's progress messages, and attach its history record to the last message.
+    """Yield a migration's progress messages, and add its history record to the last message.
 
-    Only VMs that belong to a topology have a record. `names` contains the VM's name and UUID. The callback
-    `aborted` receives the record's ID if the migration is aborted.
+    VMs outside a topology have no history record. `names` holds the VM's name and UUID. If the migration is
+    aborted, this function calls `aborted(migration_id)`.
     """
     is_recorded = any(
         isinstance(node, Vm) and node.domain in names
@@ -59,7 +59,7 @@ def with_record(
         try:
             for step in steps:
                 yield last(step) if is_recorded and step.phase == "done" else step
-        except (Aborted, GeneratorExit):  # GeneratorExit means that the client has disconnected.
+        except (Aborted, GeneratorExit):  # Treat a client that disconnects as an abort.
             with suppress(Unreachable):
                 for record in filter(new, store.migrations(to) if is_recorded else ()):
                     aborted(record.id)

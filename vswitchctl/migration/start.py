@@ -42,9 +42,8 @@ REMOTE_LIBVIRT_REMEDY = (
 )
 """The advice that is shown if libvirt on the destination host accepts no remote connections.
 
-libvirtd must be stopped, because systemd refuses to start the TLS socket of a running service (systemd,
-src/core/socket.c, socket_start). libvirtd's sockets are stopped first, so that a connection attempt by
-vswitchctl cannot start the service again.
+The commands stop libvirtd first, because systemd cannot start a socket for a running service (socket_start in
+src/core/socket.c). They stop its sockets too, so that an incoming connection cannot restart libvirtd.
 """
 
 
@@ -107,7 +106,7 @@ class MigrationStarter:
             raise _no_bridge_error(request.to, domain, allowed - {self._host})
         uri, transfer = self._migration_uris(request, hosts[request.to].address.rpartition(":")[0])
         steps = domains.migrate(domain, uri, request.model_copy(update={"transfer": transfer}))
-        # Do not wait for a migration record if the VM is shut off. Its ports move at its next start.
+        # A stopped VM gets no migration record, because its ports move only when it starts again.
         if guest is None or not guest.active:
             return steps
         return with_record(steps, self._store, request.to, {guest.name, guest.uuid}, self._aborted)
@@ -191,8 +190,8 @@ class MigrationStarter:
                 f"the address of host '{request.to}' is unknown",
                 "give the libvirt URI of the destination host: --uri qemu+tls://HOST/system",
             )
-        # Ask the destination host which transport to use, and never fall back to another transport.
-        # Otherwise, blocking the TLS port 16514 would force an unencrypted transfer of the VM's memory.
+        # Ask the destination host whether its libvirt uses TLS or plain TCP.
+        # Never fall back to TCP, or an attacker could disable encryption by blocking the TLS port.
         try:
             (line, *_) = self._peers.ask(request.to, PeerRequest("/api/v1/hosts")).lines()
         except Unreachable as error:
