@@ -12,7 +12,7 @@ CLONE_NEWPID, CLONE_NEWNET = 0x20000000, 0x40000000
 MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 1 << 12, 1 << 14, 1 << 18, 1 << 20
 
 HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET
-"""The flags for all namespaces that a process needs to simulate a separate host."""
+"""The clone(2) flags that create the Linux namespaces of a simulated host."""
 
 LIBC: Final = ctypes.CDLL(None, use_errno=True)
 

@@ -1,15 +1,16 @@
-"""Manage the routes in ovs-vswitchd that the userspace datapath uses to reach remote tunnel endpoints.
+"""Manage the routes that the userspace datapath needs to reach remote tunnel endpoints.
 
-ovs-vswitchd keeps these routes only in memory, so a restart loses them. ovs-vswitchd also copies the kernel's
-routes. Those copies cannot serve the tunnels, because they point to the underlay device and not to a bridge.
+ovs-vswitchd has its own routing table, which is lost on a restart. It imports the kernel's routes, but those
+point to a NIC. Tunnels need routes that point to a bridge.
 
-Whenever any device of the host changes, ovs-vswitchd deletes and recreates its copies (route_table_reset in
-lib/route-table.c). Deleting any route of a device stops that device from terminating tunnels until the next
-route is added (rt_entry_delete__ and ovs_router_insert__ in lib/ovs-router.c). A datapath flow that is
-revalidated during this gap drops incoming tunnel packets until the next revalidation.
+Deleting a route from a bridge interrupts the bridge's tunnels until another route is added (rt_entry_delete__
+and ovs_router_insert__ in lib/ovs-router.c). If a datapath flow is revalidated in the meantime, it drops
+incoming tunnel packets until its next revalidation. Every update of a bridge must therefore end by adding a
+route.
 
-An underlay bridge must therefore have no route in the kernel, not even the local route of its address. For
-the same reason, the last route command for a bridge must add a route.
+An underlay bridge must also have no kernel routes, not even the local route for its own address. ovs-vswitchd
+deletes and reimports the kernel's routes whenever any network device changes (route_table_reset in
+lib/route-table.c). Each of these deletions would interrupt the tunnels.
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ class TunnelRoutes:
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
         """Return the routes in ovs-vswitchd, grouped by output device.
 
-        The result includes the kernel's local routes, so that the caller can detect an unwanted local route
-        on a bridge. If ovs-vswitchd does not reply, assume that it is stopped and has no routes or tunnels.
+        Local routes from the kernel are included, so that the caller can check that a bridge has none. If
+        ovs-vswitchd does not reply, assume that it is stopped and return no routes.
         """
         try:
             lines = self._appctl("ovs/route/show").splitlines()
@@ -76,9 +77,9 @@ class TunnelRoutes:
         ]
         if not adding:
             return self._run(deleting)
-        # ovs-vswitchd must notice deleted kernel routes before any new route is added.
-        # ovs-vswitchd reads the kernel's changes between two connections (vswitchd/ovs-vswitchd.c).
-        # Always use two connections, and send 'version' on the first if there is nothing to delete.
+        # ovs-vswitchd must process the deletion of kernel routes before this code adds new routes.
+        # ovs-vswitchd checks for kernel changes between two control connections (vswitchd/ovs-vswitchd.c).
+        # If there are no routes to delete, send a dummy 'version' command to force a separate connection.
         return self._run(deleting or [("version",)]) or self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:

@@ -26,7 +26,7 @@ _SOLICITED_NODE: Final = int(IPv6Address("ff02::1:ff00:0"))
 _NO_ADDRESS: Final = str(IPv4Address(0))
 
 MAX_SEARCH_PREFIX: Final = 24
-"""The search for a VM's actual IPv4 address covers at most the /24 around the expected address."""
+"""The prefix length of the largest IPv4 range that is scanned to find a VM's address."""
 
 _ARP_TARGET: Final = slice(-4, None)
 
@@ -53,11 +53,11 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
     """Return broadcast or multicast probes for a NIC that did not reply to a unicast probe.
 
-    These probes reach the NIC even if its MAC address is not the expected one.
+    These probes reach the NIC even if it has an unexpected MAC address.
 
-    For IPv4, the first probe names the NIC's own MAC address as the ARP sender. Some operating systems ignore
-    that probe, so the second probe is an ordinary ARP request. Its sender IP is the subnet's network address,
-    such as 10.1.0.0, which no host uses.
+    IPv4 uses two probes. The first is an ARP probe that appears to come from the NIC's own MAC address. Some
+    operating systems ignore that probe, so the second is an ordinary ARP request. To avoid an address
+    conflict, the request comes from the subnet's network address, such as 10.1.0.0.
     """
     interface = ip_interface(address)
     target = str(interface.ip)
@@ -76,14 +76,14 @@ def search_probes(mac: str, tag: int, address: str) -> Iterator[bytes]:
     interface = ip_interface(address)
     subnet = interface.network
     if isinstance(subnet, IPv6Network):
-        # Ping all IPv6 nodes from an address in the subnet that the VM is expected to use.
-        # A VM with several addresses replies from its address in the sender's subnet (RFC 6724).
+        # Ping the IPv6 all-nodes address, with a source address in the VM's expected subnet.
+        # A VM prefers to reply from an address in the same subnet as the sender (RFC 6724).
         source = IPv6Address(int(subnet.network_address) | _PROBE_IDENTIFIER & int(subnet.hostmask))
         echo = icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=icmpv6.echo())
         if source != interface.ip:
             yield _icmpv6_frame(_ALL_NODES_MAC, tag, str(source), _ALL_NODES, echo)
         return
-    # Reuse one ARP frame and change only its target address, because os-ken builds hundreds of frames slowly.
+    # Building frames with os-ken is slow, so build one ARP frame and vary only its target address.
     template = bytearray(unicast_probe(mac, tag, address)[: 46 if tag else 42])
     neighbourhood = IPv4Network((int(interface.ip), max(subnet.prefixlen, MAX_SEARCH_PREFIX)), strict=False)
     for candidate in neighbourhood:

@@ -14,7 +14,10 @@ from vswitchctl.drivers.vm_probe.tap_socket import TapSocket
 MAX_ATTEMPTS: Final = 5
 
 MAX_SEARCHES: Final = 16
-"""`probe_interfaces` searches for the actual IP address of at most this many unresponsive interfaces."""
+"""The maximum number of address scans in one call of `probe_interfaces`.
+
+If an interface does not reply at its expected IP address, a scan looks for its actual address.
+"""
 
 MAX_SENDERS: Final = 1024
 """The probe records at most this many unexpected IP addresses for each TAP device."""
@@ -36,10 +39,10 @@ class ProbeTarget:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The IP and MAC addresses that were seen in the frames of the probed VMs.
+    """The IP and MAC addresses that the probed VMs use.
 
-    `senders[device][ip]` is the MAC address that used an IP address on a TAP device. `is_complete` is False
-    if replies may have been lost because the host received too many frames.
+    `senders` has the form {TAP device: {IP address: MAC address}}. `is_complete` is False if the host was
+    overloaded and may have dropped replies.
     """
 
     senders: dict[str, dict[str, str]]

@@ -140,10 +140,10 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
 
 
 def interfaces(subject: Subject) -> Iterator[Issue]:
-    """Check the ACLs of each interface.
+    """Check that the ACLs of each interface can be enforced.
 
-    The interface must be linked to an Open vSwitch bridge. Its rules may refer only to reachable tenants, and
-    stateless rules must come before stateful rules.
+    The interface must be linked to an Open vSwitch bridge. A rule must not refer to a tenant that the
+    interface cannot reach. Stateless rules must come before stateful rules.
     """
     if subject.changed_policy is not None:
         yield from _users_of_changed_acls(subject, subject.changed_policy)
@@ -277,12 +277,13 @@ def _check_stateless_first(subject: Subject, placed: PlacedInterface, path: Path
 
 
 def check_routed_peers(subject: Subject) -> Iterator[Issue]:
-    """Report ACL rules that refer to an interface without an IP address in a routed network.
+    """Report ACL rules that would have to match routed packets by MAC address.
 
-    The rule could match that interface only by its MAC address, but the router rewrites MAC addresses.
+    If an interface has no declared IP address, a rule identifies it by its MAC address. This fails in a
+    routed network, because the router rewrites MAC addresses.
     """
     routers = subject.routers
-    # Check each valid source or destination only once, because many rules may name the same large group.
+    # Remember the valid sources and destinations, so that a large group is not checked for every rule.
     valid_peers = set[Peer]()
     for name, acl in subject.acls.items() if routers else ():
         for number, rule in enumerate(acl):

@@ -85,7 +85,7 @@ def _describe(topology: Topology, sources: Mapping[str, str], hidden: HiddenRule
         details = f"{action_of(rule)}, {place}" if place.line else action_of(rule)
         return f"rule {rule.position + 1}{other_acl} ({details})"
 
-    # The message names only a few earlier rules, so prefer those that contradict the shadowed rule.
+    # The message can list only a few earlier rules. Prefer the rules that have the opposite action.
     named = sorted(sorted(hidden.hidden_by, key=lambda rule: not is_opposite(rule))[:MAX_NAMED_RULES])
     names = [name_of(rule) for rule in named]
     if len(hidden.hidden_by) > len(named):

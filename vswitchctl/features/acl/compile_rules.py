@@ -70,8 +70,9 @@ class AclSets:
     ) -> tuple[AclSet, ...]:
         """Compile each list of ACLs, such as [web, ssh], into one rule set.
 
-        `numbers` maps each list to the ID of its rule set, and determines the order of the result. `places`
-        holds the sequence numbers of the rules. Both arguments must have been computed for `topology`.
+        `numbers` maps each ACL list to its rule set ID. The rule sets are returned in the same order.
+        `places` holds the sequence number of each rule. `numbers` and `places` must be up to date with
+        `topology`.
         """
         layout = topology.name, topology.nodes, topology.networks
         layout_changed = not same(self._layout, layout)

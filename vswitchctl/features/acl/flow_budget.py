@@ -46,10 +46,11 @@ class AclCost:
 def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     """Return the number of OpenFlow flows that an ACL rule needs.
 
-    A rule with m addresses and n ports uses a conjunctive match. It needs m + n flows to match, and one flow
-    to allow or deny the packet. If logging is enabled, each allow or deny flow becomes three flows.
+    A rule with m addresses and n ports needs m + n `conjunction` flows, plus one flow that allows or denies
+    the packet. Logging new connections triples the number of allow or deny flows.
 
-    `peer_families` counts the rule's addresses by IP version. The key 0 counts the MAC addresses.
+    `peer_families` holds the number of addresses of each type. Its keys are 4 for IPv4, 6 for IPv6 and 0 for
+    MAC addresses.
     """
     verdicts = 3 if rule.logs_opening else 1
     flows, conjunctive = 0, False
@@ -113,7 +114,7 @@ def _measure_acls(topology: Topology) -> Usage:
     """
     filtered = {end: interface for end, interface in topology.endpoints().items() if interface.acls}
     if sum(len(interface.acls) for interface in filtered.values()) * MAX_FLOWS_PER_ACL <= MAX_ACL_FLOWS:
-        return Usage()  # Skip the count, because so few ACLs cannot exceed the flow limit.
+        return Usage()  # There are too few ACLs to exceed the flow limit, so skip counting.
     attached, hosts = wires(topology).attached, placement(topology)
     uses = {(attached[interface.network].get(end, ""), interface.acls) for end, interface in filtered.items()}
     costs = {cost.name: cost.flows for cost in acl_costs(topology)}

@@ -1,8 +1,8 @@
-"""Find hidden (shadowed) ACL rules, which never apply because earlier rules match first.
+"""Find shadowed ACL rules. A rule is shadowed (hidden) if earlier rules match all of its traffic.
 
-To test a rule, the search picks a sample packet that the rule matches. If no earlier rule matches the sample,
-the tested rule is not hidden. Most rules need only this one lookup. If an earlier rule matches, the search
-excludes all packets of that earlier rule and picks a new sample.
+For each rule, the search looks for a packet that matches the rule but no earlier rule. The first sample
+packet usually succeeds. If an earlier rule matches the sample, the next sample is chosen from outside that
+earlier rule. The rule is shadowed if no packets remain to be tried.
 """
 
 from __future__ import annotations
@@ -110,10 +110,9 @@ class _Search:
     def _covering_rules(
         self, rule_id: RuleId, earlier_acls: Sequence[str], version: int, addresses: Ranges
     ) -> set[RuleId] | None:
-        """Return the earlier ACL rules that together match all of a rule's traffic.
+        """Return the earlier ACL rules that shadow a rule for the given remote addresses.
 
-        Only traffic to or from `addresses` is considered. Return None if the earlier rules leave any of that
-        traffic unmatched.
+        Return None if some packet to or from these addresses still reaches the rule.
         """
         rule, peers = self._acls[rule_id.acl][rule_id.position], self._peers[version]
         remaining = [(addresses, services(rule))] if addresses else []
@@ -129,8 +128,8 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # To finish early, also test a packet with the rule's highest address and highest port.
-            # One packet that no earlier rule matches proves that the rule is not shadowed.
+            # As a shortcut, also test a sample packet with the rule's highest address and highest port.
+            # If a sample packet gets past all earlier rules, the rule is not shadowed.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None
@@ -156,7 +155,7 @@ class _Search:
                 self._indexes[key] = _AclIndex(self._acls[acl], rule.direction, version, self._peers[version])
             index = self._indexes[key]
             candidates = (1 << (rule_id.position if acl == rule_id.acl else len(self._acls[acl]))) - 1
-            # Only stateless rules can shadow a stateless rule, because the switch evaluates them first.
+            # Stateful rules run after all stateless rules, so they cannot shadow a stateless rule.
             matching = index.matching(
                 address, service, candidates if rule.stateful else candidates & index.stateless
             )
@@ -166,10 +165,12 @@ class _Search:
 
 
 def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> Iterator[HiddenRule]:
-    """Yield the ACL rules that earlier rules shadow completely. The topology must be valid.
+    """Yield the ACL rules that never apply because earlier rules match all of their traffic.
 
-    `acl_lists` has the ACL list of every interface and port group. A rule that is shadowed in one list but
-    reachable in another list is not reported. Raises SearchLimitReached if the search needs too many steps.
+    The topology must be valid. `acl_lists` holds the ACL names of each interface and port group. A rule is
+    reported only if it is shadowed everywhere that its ACL is used.
+
+    Raise SearchLimitReached if the search needs too many steps.
     """
     predecessors = defaultdict[str, dict[tuple[str, ...], None]](dict)
     for acl_list in dict.fromkeys(acl_lists):

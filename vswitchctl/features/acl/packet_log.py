@@ -66,8 +66,8 @@ class _TokenBucket:
 class AclLog:
     """Logs the packets that match ACL rules. The class is thread-safe.
 
-    `read` returns the stored topologies, and must return the same object until they change. `clock` returns
-    the time in seconds, and is used only for rate limiting. `journal` stores the log lines.
+    The callback `read` returns the stored topologies. Changes are detected by object identity, so `read` must
+    return a new object only after a change. `clock` provides the time in seconds for rate limiting.
     """
 
     def __init__(

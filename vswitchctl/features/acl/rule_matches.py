@@ -1,7 +1,7 @@
-"""Represent the packets that an ACL rule matches as integer ranges, so rules can be compared.
+"""Convert the match conditions of ACL rules to integer ranges, so that rules can be compared.
 
-For one IP version, a rule matches every combination of its remote addresses ("peers") and its services. A
-service is an IP protocol together with a destination port or an ICMP type.
+For each IP version, a rule has two sets of ranges. The "peers" are its remote addresses. The "services" are
+its protocols with their ports or ICMP types, such as TCP port 80. A packet must match both sets.
 """
 
 from __future__ import annotations
@@ -23,19 +23,22 @@ Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
 
 FRAGMENT: Final = 1 << 16
-"""This offset is added to a port number or an ICMP type to represent a fragmented packet."""
+"""The offset that distinguishes fragments from whole packets when ACL rules are compared.
+
+For example, a fragment for port 53 is represented as FRAGMENT + 53.
+"""
 
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
 SYMBOLS: Final = 1 << 128
-"""Numbers above this value are too large to be IP addresses, and stand for unknown addresses."""
+"""Placeholders for unknown IP addresses are numbered above this value, beyond the IPv6 range."""
 
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""The search for shadowed ACL rules reads about this many IP addresses at most.
+"""A soft limit on the number of IP addresses that the search for shadowed ACL rules looks up.
 
-After that, the search compares groups and networks by name, without looking up their addresses.
+Once the limit is reached, the search compares groups and networks only by name.
 """
 
 _first, _last = itemgetter(0), itemgetter(1)
@@ -53,10 +56,9 @@ def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
 
 
 def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
-    """Split `ranges` into the parts inside `cover` and the parts outside `cover`.
+    """Return the intersection of `ranges` and `cover`, the rest of `ranges`, and a cost estimate.
 
-    Return (inside, outside, steps). `steps` estimates the cost of the call, so that the caller can limit its
-    run time.
+    The caller adds up the cost estimates to limit its run time.
     """
     if ranges is cover or cover is ALL_PEERS:
         return ranges, (), 1
@@ -74,7 +76,7 @@ def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
             position = high + 1
         if position <= last:
             outside.append((position, last))
-    # Estimate the cost of this call. Copying 100 ranges costs about as much as splitting one.
+    # Estimate the work done: one step for each new range, and one step for every 100 copied ranges.
     steps = 1 + len(inside) + len(outside) + len(ranges) // 100
     return tuple(inside), (*ranges[:start], *outside, *ranges[stop:]), steps
 
@@ -99,17 +101,16 @@ def _services(
     if not values:
         return ((base, base + SERVICES_PER_PROTOCOL - 1),)
     # Only stateful rules can match a fragmented packet by port or ICMP type.
-    # Reading the port of a fragment requires conntrack (see openflow_apps/acl/app.py).
+    # The switch needs conntrack to find a fragment's TCP or UDP port (see openflow_apps/acl/app.py).
     offsets = (base, base + FRAGMENT) if stateful else (base,)
     return merge((offset + first, offset + last) for offset in offsets for first, last in values)
 
 
 class PeerAddresses:
-    """Maps each source and destination in a topology's ACL rules to its IPv4 or IPv6 addresses.
+    """Resolves the sources and destinations ("peers") of ACL rules to IPv4 or IPv6 addresses.
 
-    Some addresses are unknown, for example if an interface has `ip: auto` or only a MAC address. Each unknown
-    address gets a placeholder number that is larger than any real address. The code calls a placeholder a
-    "symbol", and a source or destination a "peer".
+    An interface's IP address may be unknown, for example with `ip: auto`. A placeholder number ("symbol")
+    then represents the address. Placeholders are larger than all real addresses.
     """
 
     def __init__(self, topology: Topology, version: int) -> None:
@@ -122,13 +123,13 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """Maps each IP prefix to the IDs of the ACL sources and destinations that list the prefix.
+        """An index that finds the ACL sources and destinations ("peers") that contain an IP prefix.
 
-        The outer key is the number of addresses in the prefix. The inner key is its first address.
+        It has the form {number of addresses in the prefix: {first address: peer IDs}}.
         """
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
-        """The estimated cost of the address lookups since the caller last reset this counter."""
+        """A counter that estimates the work spent on address lookups. The caller reads and resets it."""
         for rules in topology.acls.values():
             for rule in rules:
                 if rule.peer not in self._numbers:
@@ -145,11 +146,11 @@ class PeerAddresses:
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return the address ranges of an ACL source or destination, in up to two variants.
+        """Return one or two representations of an ACL source or destination as address ranges.
 
-        The variants differ for an interface whose IP address is unknown. The first variant has a placeholder
-        number for the interface, and the second has the interface's whole subnet. A rule is shadowed if
-        earlier rules cover either variant.
+        The first represents each unknown IP address by a placeholder number. The second uses the whole subnet
+        of that address instead, and is omitted if it equals the first. To shadow a rule, earlier rules need
+        to cover only one representation.
         """
         return self._alternatives[peer_number]
 
@@ -180,10 +181,11 @@ class PeerAddresses:
             self._by_size[last - first + 1].setdefault(first, []).append(number)
 
     def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-        """Yield a pair of address ranges for each entry in an ACL rule's source or destination.
+        """Yield (exact range, enclosing range) for each address of an ACL source or destination.
 
-        A known IP prefix gives (prefix, prefix). An unknown address gives (placeholder, subnet), or
-        (placeholder, placeholder) if its subnet is unknown too.
+        For a known IP prefix, both ranges are the prefix. For an unknown address, the exact range is a
+        placeholder number and the enclosing range is the subnet. If the subnet is also unknown, both ranges
+        are the placeholder.
         """
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
@@ -208,9 +210,9 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Return the subnets in which a libvirt VM may get its address, as (symbol, subnet) pairs.
+        """Return a (symbol, subnet) pair for each subnet of a libvirt VM's network.
 
-        `symbol` is a placeholder number for the VM's address, which is not known in advance.
+        The VM's IP address is not known yet, so the placeholder number `symbol` represents it.
         """
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]

@@ -37,7 +37,7 @@ _ASYMMETRIC_PATH_REMEDY = (
     "if the other direction of the connection takes a different path, allow the traffic with rules that "
     "have 'stateful: false'"
 )
-"""The advice for asymmetric routing, in which conntrack sees only one direction of a connection."""
+"""The fix to suggest if asymmetric routing hides one direction of a connection from conntrack."""
 _REJECT_OPCODE = f"0[{Opcode.REJECT_SENDER:d}{Opcode.REJECT_RECEIVER:d}]"
 _REJECTS = re.compile(
     rf"userdata={MAGIC:x}\.{_REJECT_OPCODE}\b|{_REJECT_OPCODE}(/0xffff)?->{PUNT_REASON.field.name}(\[0\.\.15\])?$"
@@ -107,14 +107,14 @@ def _explain_implicit_verdict(context: Context, number: int, end: str, direction
 def _explain_drop(drop: Drop) -> Decision:
     """Explain which ACL rule, default policy or connection state blocked a traced packet.
 
-    An ACL table makes the decision, but a later table may carry out the drop.
+    The cause is in the last ACL table that the packet visited, even if a later table dropped the packet.
     """
     origins, walk, last = drop.origins, drop.walk, drop.last
     path = walk.way_to(last)
     number = next((index for index in reversed(path) if walk.steps[index].table in ACL_TABLES), last)
     step = walk.steps[number]
-    # To detect a rejected packet, look for a packet-in action in the conntrack commit tables.
-    # Ignore the ACL rule tables, because their packet-in actions only log the packet.
+    # To reject a packet, the switch sends a packet-in from one of the COMMIT_TABLES.
+    # Ignore packet-ins from the ACL_TABLES, because those are only for logging.
     actions = [
         action
         for index in path

@@ -10,9 +10,10 @@ from vswitchctl.topology.checks.subject import Issue, Subject
 
 
 def check_bonds(subject: Subject) -> Iterator[Issue]:
-    """Check that each bond has a list of member interfaces and can be created.
+    """Check the settings of each bond.
 
-    A bond cannot be shared with the host's own traffic, and cannot be created on a remote switch.
+    A bond needs a list of member interfaces. It must not carry the host's own traffic, and must not be on a
+    remote switch.
     """
     for name, node in subject.topology.nodes.items():
         if not isinstance(node, Uplink | Lan):

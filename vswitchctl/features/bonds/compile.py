@@ -1,12 +1,11 @@
-"""Compile each bonded uplink into a dedicated bridge with a patch port to the topology's bridge.
+"""Compile each bonded uplink into a separate Open vSwitch bridge.
 
-In Open vSwitch, every member of a bond is an OpenFlow port. The bonding logic applies only to frames that the
-NORMAL action forwards (output_normal and is_admissible in ofproto/ofproto-dpif-xlate.c). Each bond therefore
-gets its own bridge. On that bridge, Open vSwitch selects the member, drops duplicates from backup members,
-negotiates LACP and announces MAC addresses after a failover.
+A bond needs its own bridge because bonding works only with the NORMAL action (output_normal and is_admissible
+in ofproto/ofproto-dpif-xlate.c). Other OpenFlow actions treat the members as independent ports. On the bond's
+bridge, Open vSwitch handles member selection, duplicate frames, LACP and failover announcements.
 
-The topology's bridge uses the patch port as its uplink. The extra bridge adds no forwarding cost, because the
-datapath merges the flows of both bridges.
+A patch port connects the bond's bridge to the topology's bridge. The extra bridge does not slow down
+forwarding, because the datapath merges the flows of both bridges.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ from vswitchctl.model.topology import Bond, device_name
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
 """The MAC ageing time of a bond's bridge for each bond mode, in seconds.
 
-A long time is usually better. After a failover, Open vSwitch announces only the MAC addresses that it still
-remembers.
+Most modes use a long time, because Open vSwitch can announce a MAC address after a failover only if the
+address has not expired.
 
-The mode balance-slb needs a short time because of VM migration. In this mode, Open vSwitch drops inbound
-frames from MAC addresses that it has learned locally, except gratuitous ARP. The old host may therefore drop
-a migrated VM's frames until the VM's MAC address ages out.
+The mode balance-slb uses a short time. In this mode, the bond drops incoming frames whose source MAC address
+was learned locally, except gratuitous ARP. After a VM migrates, its old host may therefore drop the VM's
+frames until the address expires.
 """
 
 
@@ -46,8 +45,8 @@ def add_bond(
 ) -> None:
     """Add a bond to the desired state, together with its own bridge and a pair of patch ports.
 
-    `node` and `link` identify the uplink and its link in the topology file. `members` lists the NICs to bond.
-    If the host itself uses a NIC, the caller must leave that NIC out, and the bond runs without it.
+    `members` lists the NICs to bond, and must not include a NIC that the host itself uses. `node` and `link`
+    identify the uplink's entries in the topology file.
     """
     mode = bond.mode
     peer = PortKey(ports.bridge, device_name(node.topology, ports.patch.bridge, node.entity))

@@ -25,9 +25,10 @@ NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 
 
 class LacpNegotiations(Watcher):
-    """Records when each bond member's link came up, to give LACP time to negotiate.
+    """Records when each bond member's link came up, so that health checks can wait for LACP.
 
-    Every link change triggers a reconcile pass, and that pass updates the recorded times.
+    The times are updated after each reconcile pass. This is sufficient, because every link change starts a
+    pass.
     """
 
     def __init__(self, loop: LoopHandle) -> None:
@@ -45,7 +46,8 @@ class LacpNegotiations(Watcher):
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
         """Record the time at which each bond member began to wait for an LACP partner.
 
-        A member that loses its partner while its link stays up gets no new grace period.
+        The grace period for negotiation starts only when the link comes up. Losing the partner later counts
+        as a failure immediately.
         """
         now = time.monotonic()
         with self._lock:

@@ -1,9 +1,8 @@
 """End the open connections that the ACLs or NAT rules no longer allow after a topology change.
 
-The switch checks a connection against the new ACLs only when the client sends a packet
-(`openflow_apps/acl/`). That is enough for TCP, because the client sends acknowledgements. A UDP client,
-however, can keep receiving without sending. This module therefore blocks denied UDP connections by setting a
-bit in their ct_mark.
+The switch applies new ACLs to a connection when the client sends its next packet (`openflow_apps/acl/`). A
+TCP client soon sends an ACK, but a UDP client can receive data without ever sending again. This module
+therefore finds the forbidden UDP connections, and marks them as blocked in ct_mark.
 
 The module also deletes connections whose NAT translation is outdated (see
 `features/nat/outdated_connections.py`).
@@ -78,10 +77,10 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
 
 
 def _peer_sections(topology: Topology) -> tuple[object, ...]:
-    """Return the sections of a topology that define the addresses used in ACL rules.
+    """Return a topology's groups, networks and nodes, which define the addresses in ACL rules.
 
-    The caller compares these tuples to detect changes. The comparison is fast, because an unchanged section
-    is still the same Python object.
+    The caller compares the results for two versions of a topology. This is fast, because both versions share
+    the objects that have not changed.
     """
     return topology.groups, topology.networks, topology.nodes
 
@@ -114,9 +113,10 @@ def find_revoked_connections(
 
 
 def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
-    """Check whether any ACL rule matches an interface by MAC address because it has no IP address.
+    """Check whether any rule of the given ACLs matches on a MAC address.
 
-    Conntrack entries contain no MAC addresses, so they cannot be checked against that kind of rule.
+    A rule uses a MAC address for an interface that has no IP address. Conntrack stores no MAC addresses, so
+    existing connections cannot be checked against the rule.
     """
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
         interfaces = map(topology.interface, peer_ends(topology, rule.peer))
@@ -221,10 +221,10 @@ def _has_joining_peers(topology: Topology) -> bool:
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return a version for each topology that the reconcile pass has applied successfully.
+    """Return the version of each successfully applied topology, keyed by topology name.
 
-    The version is a pair (generation number, attached VM NICs). It changes when the topology is edited, and
-    when a VM joins or leaves a network.
+    A version consists of the topology's generation number and its VM NICs. It therefore changes after an
+    edit, and when a VM joins or leaves a network.
     """
     return {
         name: (outcome.generation, outcome.members)

@@ -18,10 +18,10 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 10.0
-"""The daemon sets the minimum fragment size again at this interval, in seconds.
+"""The interval in seconds at which the daemon reapplies conntrack's minimum fragment size.
 
-A restart of ovs-vswitchd resets the size. The daemon does not notice the restart if a tool such as ovs-ctl
-restores the flows.
+ovs-vswitchd loses the setting when it restarts. A timer is needed because the daemon can miss a restart, for
+example if ovs-ctl restores the flows.
 """
 
 

@@ -23,9 +23,10 @@ from vswitchctl.reconcile.handle import LoopHandle
 TRANSFER_PATH = "/api/v1/connections/leaving"
 
 MAX_READINGS = 64
-"""The source host of a migration caches at most this many conntrack snapshots of interfaces.
+"""The maximum number of conntrack snapshots that a host caches for migrating VMs.
 
-If a snapshot is cached, the host sends only the entries that have changed. Otherwise, it sends all entries.
+A snapshot records the entries of one interface that the host has already sent. With a snapshot, the next
+transfer contains only the changes instead of all entries.
 """
 
 

@@ -1,16 +1,14 @@
 """Limit each interface's conntrack entries, so that no tenant can fill the shared table.
 
-A tenant's quota is half of the table. One interface may use an eighth of the table, and a NAT router may use
-its tenant's whole quota.
+Each tenant has a quota of 50% of the table. A single interface may use up to 12.5% of the table. A NAT router
+may use its tenant's whole quota. No limits apply if there is only one tenant.
 
-Half of the quota is divided equally among the tenant's interfaces. The rest is divided by current usage, so
-that a busy server among idle interfaces has enough entries.
+A tenant's interfaces share one half of the quota equally. They share the other half in proportion to their
+current usage, so that busy servers get more entries.
 
-For example, the kernel often allows 262,144 connections. If a tenant has 50 interfaces, each starts with a
-limit of 2,621. A busy interface's limit rises to 32,768 after two updates. That is enough for 270 new TCP
-connections per second, if each connection is tracked for two minutes.
-
-No limits are set if there is only one tenant. If you enlarge the table, all limits grow in proportion.
+For example, assume a table of 262,144 entries and a tenant with 50 interfaces. Each interface starts with a
+limit of 2,621. If one interface becomes busy, its limit reaches 32,768 after two recalculations. That allows
+270 new TCP connections per second, if each entry lasts two minutes.
 """
 
 from __future__ import annotations
@@ -40,10 +38,10 @@ TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
 """A tenant may use half of the conntrack table, and a single interface may use an eighth."""
 
 BASE_WEIGHT = 256
-"""This number is added to each interface's connection count when conntrack limits are calculated.
+"""The weight of an idle interface when spare conntrack entries are divided among interfaces.
 
-Spare conntrack entries are shared in proportion to these counts. Without the addition, an idle interface
-would get no spare entries.
+An interface's weight is this value plus its number of connections. Even an idle interface therefore gets some
+spare entries.
 """
 
 UPDATE_INTERVAL = 10.0
@@ -129,7 +127,7 @@ class ZoneLimiter(Worker, Watcher):
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the reconcile pass has changed anything."""
-        # Update the conntrack limits now if the switch has changed. ACL rule edits do not count.
+        # Recalculate the conntrack limits after any change to the switch, except an ACL rule edit.
         if pass_changes.changes or pass_changes.flows:
             self._due = 0.0
         if after.changes:
@@ -179,8 +177,8 @@ class ZoneLimiter(Worker, Watcher):
     ) -> dict[int, ZoneCount]:
         """Update the conntrack zone limits of a datapath. Return each zone's usage and new limit.
 
-        `given` is the set of zones for which this worker has set a limit. The method updates that set in
-        place.
+        The set `given` holds the zones that got a limit in the previous call. This method updates the set for
+        the next call.
         """
         counts = limits.read()
         new_limits = calculate_zone_limits(

@@ -83,10 +83,10 @@ Translates = Callable[[str, str], bool]
 def translating_routers(
     names: HostNames, query: ConnectionQuery, translates: Translates
 ) -> dict[int, TranslatingRouter]:
-    """Return the NAT routers that serve the queried interfaces, keyed by conntrack zone.
+    """Return the NAT routers of the interfaces that match the query, keyed by conntrack zone.
 
-    A standby gateway host holds copies of the active host's connections. An interface is skipped if this host
-    has only copies of its connections. Raise NotFound if the query names an unknown topology.
+    An interface is skipped if another host performs its NAT, because this host then holds only backup copies
+    of the connections. Raise NotFound if the query names an unknown topology.
     """
     routers = {}
     for stored in _selected_topologies(names, query):

@@ -74,7 +74,7 @@ def check_server_conflicts(subject: Subject) -> Iterator[Issue]:
 
 
 def check_uplink_address_conflicts(subject: Subject) -> Iterator[Issue]:
-    """Warn if a device behind an uplink may already use the automatically chosen DHCP server address."""
+    """Warn if the DHCP server's automatic IP address could conflict with a device on a physical LAN."""
     uplink_networks = {
         network
         for node in subject.topology.nodes.values()

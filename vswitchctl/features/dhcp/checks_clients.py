@@ -35,7 +35,7 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
                 path,
                 f"these settings have no effect, because network '{name}' has no DHCP service",
                 "add 'dhcp: true' to the network, or remove the settings",
-                # Unused DHCP settings on an interface only cause a warning, as older releases allowed them.
+                # For an interface, report only a warning, because older releases accepted these settings.
                 "warning" if path[0] == "nodes" else "error",
             )
         elif (
@@ -53,9 +53,10 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
 
 
 def resolvers(subject: Subject) -> Iterator[Issue]:
-    """Warn of DNS resolvers inside a tenant's virtual networks.
+    """Warn if an upstream DNS resolver has an address in one of the tenant's virtual networks.
 
-    DNS queries are forwarded from the host, which normally cannot reach these networks.
+    The host itself sends the queries to the resolver, and the host normally has no route into a virtual
+    network.
     """
     subnets = defaultdict[str, list[str]](list)
     physical = physical_networks(subject.topology)

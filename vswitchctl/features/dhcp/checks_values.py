@@ -1,8 +1,7 @@
-"""Check for DHCP settings that dnsmasq would not serve, or would serve wrongly.
+"""Check for DHCP settings that dnsmasq would ignore or misinterpret.
 
-These settings are errors in a topology file or in a new change. Earlier releases accepted the settings, so
-stored topologies may contain them. A stored topology gets only warnings, so that rollbacks and unrelated
-changes keep working.
+In a topology file or a new change, each problem is an error. In a topology that an older release has already
+stored, each problem is only a warning. An error there would block rollbacks and unrelated changes.
 """
 
 from __future__ import annotations
@@ -32,9 +31,10 @@ _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
 """The DHCP header fields `file` and `sname` hold this many characters (RFC 2131 section 2)."""
 
 _SHORT_NAME_LENGTH: Final = 8
-"""A DHCP reply must have room for a host name of at least this many characters.
+"""The minimum space that a DHCP reply must leave for the host name, in characters.
 
-A longer host name that does not fit causes only a warning. An error would stop users from adding the node.
+Less space is an error. If only a longer host name does not fit, the check gives a warning, so that users can
+still add nodes with long names.
 """
 
 _FEWER_ROUTES_REMEDY: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"
@@ -68,7 +68,7 @@ def unservable(subject: Subject) -> Iterator[Issue]:
                 MAX_LABEL_LENGTH if network.libvirt is not None else name_length,
             ),
         ):
-            # Report a network's problem once, and not again for each interface that inherits the setting.
+            # Interfaces inherit the network's settings, so skip issues already reported for the network.
             if (name, issue.message) not in reported:
                 yield issue
             if isinstance(settings, Dhcp):

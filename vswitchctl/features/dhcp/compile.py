@@ -46,8 +46,8 @@ from vswitchctl.topology.queries.dhcp import (
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
     """Yield the network, bridge and namespace of each DHCP server that this host must run.
 
-    A network with DHCP needs one server on every bridge to which its endpoints are attached. `here` is the
-    topology reduced to this host's nodes and links.
+    A network with DHCP needs a server on each bridge that has an endpoint in that network. The argument
+    `here` is this host's part of the topology.
     """
     places = set[tuple[str, str]]()
     has_dhcp = any(network.dhcp is not None for network in topology.networks.values())

@@ -161,8 +161,10 @@ def _join_lines(lines: Iterable[str]) -> str:
 def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> str:
     """Return the line for one endpoint in the dhcp-hostsfile of dnsmasq.
 
-    A line can hold only one IPv4 address, so the first address is used. The host name includes its domain,
-    because dnsmasq (2.90, option.c) reads a bare 'ignore' as a setting, and '7' or '30m' as a lease time.
+    Only the endpoint's first IPv4 address is used, because a line cannot hold more.
+
+    The host name is fully qualified, so that dnsmasq cannot misread it. For example, dnsmasq would read the
+    name 'ignore' as a keyword, and '30m' as a lease time (option.c in version 2.90).
     """
     ipv4 = [str(address) for address in one.addresses if address.version == 4][:1]
     ipv6 = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]
@@ -175,7 +177,8 @@ def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> st
 def _hosts_lines(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
     """Yield the DNS records of one network's endpoints in the format of hosts(5).
 
-    If `own` is true, this dnsmasq serves that network, and each record includes the unqualified host name.
+    Set `own` if the records are for the network's own DNS server. Each record then also contains the host
+    name without the domain.
     """
     for reservation in known:
         if reservation.name:

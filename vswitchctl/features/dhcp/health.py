@@ -37,7 +37,7 @@ def observe_dhcp(loop: LoopHandle, snapshot: HealthSnapshot) -> Iterator[HealthV
     ports_by_network: dict[Owner, list[PortKey]] = defaultdict(list)
     addresses: dict[str, str] = {}
     for port in desired.ovs.ports:
-        service = desired.services.get(port.name)  # Each dnsmasq is stored under its port's name.
+        service = desired.services.get(port.name)  # A DHCP service has the same name as its port.
         if service is not None and (address := _service_address(desired, service.owner, port)):
             ports_by_network[service.owner].append(port)
             addresses[port.name] = address

@@ -137,7 +137,7 @@ def _encode_text(value: str) -> Encoded:
 
     The returned size includes the terminating zero byte that dnsmasq may add.
     """
-    # Reject the values 's' and 'i'. dnsmasq strips them as integer size suffixes, even in quotes.
+    # Reject the texts 's' and 'i', because dnsmasq mistakes them for number suffixes and removes them.
     if value in ("s", "i"):
         raise UnservableOption(f"would be empty with the value '{value}'", "write a longer text")
     return Encoded(f'"{value}"', min(len(value) + 1, MAX_OPTION_BYTES))
@@ -155,7 +155,8 @@ def _encode_number(value: str, size: int) -> Encoded:
         return Encoded(value, size)
     if not value.isdecimal() or int(value) >= 256**size:
         raise UnservableOption(f"needs a number from 0 to {256**size - 1}", "correct the value")
-    # dnsmasq reads a value as hex only if it has a colon, so write one byte in decimal with the suffix 'b'.
+    # dnsmasq recognises hex values by their colons, so it cannot recognise a single hex byte.
+    # Write a one-byte number in decimal with the suffix 'b' (byte), for example '64b'.
     return Encoded(f"{int(value)}b" if size == 1 else int(value).to_bytes(size, "big").hex(":"), size)
 
 

@@ -34,8 +34,8 @@ _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME,
 class Reply(NamedTuple):
     """The DHCP options for one client, keyed by option number.
 
-    The options are sorted by size, with the largest last. dnsmasq reads the list backwards, so it places the
-    largest option while the reply still has the most room.
+    The options are sorted from smallest to largest, and dnsmasq adds them to a reply in reverse order. Adding
+    the largest option first gives it the best chance to fit.
     """
 
     options: Mapping[int, Encoded]
@@ -88,11 +88,12 @@ class NetworkReplies:
         return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
 
     def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
-        """Return the routed networks that a node already reaches through interfaces other than `end`.
+        """Return the routed networks that a node can reach without using its interface `end`.
 
-        The DHCP reply for `end` must omit the routes to these networks. With those routes, the node could
-        receive a request on one interface and reply on another. Port security would drop the reply because of
-        its source address. The result is empty if `end` has a default route.
+        DHCP must not give `end` routes to these networks. Otherwise, the node could send a reply through
+        `end` with another interface's source address. Port security would drop that reply.
+
+        Return an empty set if `end` has a default route.
         """
         if self._router is None or has_default_route(self._network, client):
             return frozenset()
@@ -144,7 +145,7 @@ class NetworkReplies:
     def _routes(
         self, subnet: AnyNetwork, routers: str, wants_default: bool, reached: frozenset[str]
     ) -> tuple[Encoded, bool]:
-        """Encode as many static routes as fit in one DHCP option, and report whether any did not fit."""
+        """Encode static routes until the DHCP option is full. Also return whether routes were left out."""
         text, size = "", 0
         for destination, via in self._all_routes(subnet, routers, wants_default, reached):
             longer = f"{text},{destination},{via}".lstrip(",")

@@ -24,13 +24,16 @@ DHCP_CLIENT_PORTS: Final = {67: 68, 547: 546}
 """Maps each DHCP server UDP port to the client port (RFC 2131 section 4.1, RFC 8415 section 7.2)."""
 
 ALL_DHCP_SERVERS: Final = {67: "255.255.255.255", 547: "ff02::1:2"}
-"""The address to which a client sends its first request (RFC 2131 section 4.1, RFC 8415 section 7.1)."""
+"""The broadcast or multicast address that reaches all DHCP servers, keyed by server UDP port.
+
+See RFC 2131 section 4.1 and RFC 8415 section 7.1.
+"""
 
 
 def as_dhcp_request(request: TraceRequest, headers: Headers, mac: str) -> tuple[TraceRequest, Headers]:
-    """Fill in a DHCP client's default addresses and source port for a packet that is to be traced.
+    """Add the default addresses and source port of a DHCP client to a packet trace request.
 
-    `mac` is the client's MAC address. A packet is returned unchanged unless it goes to UDP port 67 or 547.
+    This applies only to packets for a DHCP server (UDP port 67 or 547). `mac` is the client's MAC address.
     """
     port = int(headers.get("udp_dst") or request.port or 0)
     if port not in DHCP_CLIENT_PORTS or not (request.protocol == "udp" or "udp_dst" in headers):

@@ -25,8 +25,8 @@ _PORT_PATTERN = re.compile(rf"{OUT_PORT.field.name}=(0x[0-9a-f]+|\d+)")
 class BpduPort(NamedTuple):
     """A bridge port that receives spanning tree BPDUs.
 
-    `behind` is the uplink or the 'node:interface' that is connected to the port. `source` is the 'file:line'
-    that declares this uplink or interface.
+    The attribute `behind` names the uplink or interface on the port. `source` is its location in the topology
+    file, as 'file:line'.
     """
 
     topology: str

@@ -35,8 +35,8 @@ def check_lan_names(subject: Subject) -> Iterator[Issue]:
 def check_lan_links(subject: Subject) -> Iterator[Issue]:
     """Report the invalid links to physical LANs in a topology.
 
-    Before this check runs, every valid link between a bridge and a LAN has been replaced with an uplink. Any
-    remaining link to a LAN is therefore an error.
+    An earlier step converts all valid LAN links to uplink nodes, so this check reports every LAN link that is
+    left.
     """
     for wired in subject.wired:
         for end, node, partner_name in wired.nodes:
@@ -123,10 +123,10 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
 
 
 def check_implied_lans(subject: Subject) -> Iterator[Issue]:
-    """Warn if uplinks without a `lan` key may divert traffic away from tunnels.
+    """Warn if vswitchctl has to guess that uplinks are on the same physical LAN.
 
-    vswitchctl assumes that uplinks with equal VLAN tags are on the same physical LAN, and prefers that LAN to
-    tunnels. If the uplinks are really on different LANs, the traffic between their hosts is lost.
+    Uplinks without a `lan` key are assumed to share a LAN if their VLAN tags are equal. Traffic between their
+    hosts then uses that LAN instead of tunnels. If the guess is wrong, the traffic is lost.
     """
     wires, nodes = subject.wires, subject.topology.nodes
     connected_switches = components((a, b) for a, b, _ in wires.trunks)
@@ -156,9 +156,9 @@ def check_implied_lans(subject: Subject) -> Iterator[Issue]:
 
 
 def _find_possible_lan_peer(uplink: Uplink, nodes: Mapping[str, Node], others: Iterable[str]) -> str | None:
-    """Return an uplink from `others` that may connect to the same LAN as `uplink`, or None.
+    """Return an uplink from `others` that might be on the same LAN as `uplink`, or None.
 
-    Two uplinks may share a LAN if either uplink has no `lan` key.
+    An uplink without a `lan` key could be connected to any LAN.
     """
     if uplink.lan is None:
         return next(iter(others), None)

@@ -30,8 +30,8 @@ def _vlan_responders(
 ) -> dict[str, VlanResponder]:
     """Return the VLANs in which each local uplink must reply to connectivity probes.
 
-    Probes come from other uplinks on the same physical LAN. A VLAN is therefore skipped if no other uplink on
-    that LAN carries the same network.
+    A VLAN is included only if another uplink on the same physical LAN also uses it. Otherwise, no probes can
+    arrive.
     """
     responders = {}
     for name in uplinks.keys() & local.nodes.keys():

@@ -34,7 +34,7 @@ def heartbeat_end(uplink: str) -> str:
 def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
     """Yield (uplink, bridge) for each local uplink that sends heartbeats for gateway failover.
 
-    `here` is the topology reduced to this host's nodes and links.
+    The argument `here` is this host's part of the topology.
     """
     if any(isinstance(node, Uplink) for node in here.nodes.values()) and topology.routers:
         links = wires(topology)
@@ -45,10 +45,10 @@ def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple
 
 @dataclass(frozen=True, slots=True)
 class _GatewayLocation:
-    """The bridge and uplink through which a network's gateway connects to a physical LAN.
+    """The bridge and uplink that connect a network's gateway to a physical LAN.
 
-    `before` holds the heartbeat IDs of the uplinks with a higher failover priority. The value is None if this
-    uplink does not take part in failover.
+    The attribute `before` lists the uplinks that come earlier in the failover order, by heartbeat ID. It is
+    None if this uplink does not take part in failover.
     """
 
     bridge: str
@@ -92,10 +92,10 @@ class LanPlan:
         }
 
     def amend_memberships(self, memberships: Memberships) -> None:
-        """Update the VLAN settings of the ports for gateway failover.
+        """Update the VLAN memberships of ports to support gateway failover.
 
-        On each uplink, set the `gateway` flag of the VLANs that have a gateway. Add each heartbeat port to
-        the VLAN in which it sends heartbeats.
+        For each uplink, mark the VLANs that have a gateway. Also add the uplink's heartbeat port to the VLAN
+        that carries the heartbeats.
         """
         gateway_tags = defaultdict[tuple[str, str], set[int]](set)
         for place in self._places:
@@ -160,10 +160,10 @@ def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, s
 
 
 def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
-    """Add a pair of patch ports to a bridge for the heartbeats of an uplink.
+    """Add the pair of patch ports that sends and receives an uplink's failover heartbeats.
 
-    Open vSwitch sends and receives the heartbeats on the first port. Flows connect the second port to the
-    uplink, which may be a bond.
+    Open vSwitch runs the heartbeat protocol (CFM) on one patch port. OpenFlow flows forward the heartbeats
+    between the other patch port and the uplink. This also works if the uplink is a bond.
     """
     if (bridge, uplink) not in builder.ports:
         return

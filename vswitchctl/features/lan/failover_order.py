@@ -63,8 +63,8 @@ def _failover_order(
 ) -> tuple[str, ...]:
     """Return the uplinks that can serve a network's gateway, in failover order.
 
-    The chosen uplinks must be able to receive each other's heartbeats. As far as possible, all networks use
-    the same uplinks. The order differs for each network, which spreads the active gateways across the hosts.
+    Only uplinks that can receive each other's heartbeats are included. Different networks use the same
+    uplinks if possible, but in a different order. This spreads the active gateways across the hosts.
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
@@ -83,8 +83,8 @@ def _stable_hash(*words: str) -> int:
 def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
     """Choose the network in which each uplink sends and receives heartbeats.
 
-    On each physical LAN, pick the network with the most uplinks, and assign it to those uplinks. Repeat with
-    the remaining uplinks until every uplink has a network.
+    The algorithm is greedy. On each physical LAN, it finds the network that the most uplinks have in common,
+    and chooses that network for them. It then repeats this step for the remaining uplinks.
     """
     places = placement(topology)
     import networkx as nx

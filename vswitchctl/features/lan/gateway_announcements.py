@@ -1,12 +1,12 @@
 """Announce this host's active gateways on a physical LAN.
 
-Devices on the LAN cache the gateway's MAC address, which differs on each host. To update these caches, a host
-sends gratuitous ARP packets and unsolicited neighbour advertisements when it becomes active. The active host
-repeats the announcements when a failover peer appears or disappears, because some devices may have cached the
-peer's MAC address.
+A gateway uses a different MAC address on each host, so LAN devices must update their caches after a failover.
+The newly active host therefore sends gratuitous ARP and unsolicited neighbour advertisements. It sends them
+again when another gateway host appears or disappears, in case devices have cached that host's MAC address.
 
-NAT traffic between hosts is sent to MAC addresses that never appear as a source. Physical switches would
-flood this traffic, so the active host regularly announces those addresses with RARP.
+The active host also sends regular RARP announcements for the MAC addresses that receive NAT traffic from
+other hosts. No other frames come from these addresses. Without RARP, physical switches would never learn them
+and would flood the traffic.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.routing import routed_subnets
 
 
 class Candidate(NamedTuple):
-    """A host's uplink that can take over a gateway. `mark` is the ID that it sends in heartbeats."""
+    """A host and uplink to which a gateway can fail over. `mark` is the uplink's heartbeat ID."""
 
     host: str
     uplink: str
@@ -39,9 +39,9 @@ class Gateway(NamedTuple):
 
 
 def gateways_of(topology: Topology, host: str, home: str) -> Iterator[Gateway]:
-    """Yield the gateways that a topology has on a host.
+    """Yield the topology's gateways that run on `host`.
 
-    If the topology declares no hosts, all of its nodes run on the host `home`.
+    `home` is the default host, which runs all nodes if the topology lists no hosts.
     """
     links, hosts = wires(topology), daemons(topology)
     orders, watched = lan_gateways(topology, links)

@@ -44,7 +44,7 @@ class GatewayObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
-        # After a topology change, forget which peers were missing, because they may be reachable now.
+        # A topology change may make lost hosts reachable again, so clear the set of missing hosts.
         if generations != self._generations:
             self._generations, self._missing = generations, frozenset()
         gateways = list(self._gateways(snapshot))
@@ -79,10 +79,10 @@ class GatewayObserver:
                     yield stored.topology, gateway
 
     def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
-        """Wait for heartbeats from the failover peers, and return the latest reconcile result.
+        """Wait for heartbeats from the other gateway hosts, and return the latest reconcile result.
 
-        Do not wait for peers that were already missing in the previous check. Give up after
-        HEARTBEAT_TIMEOUT.
+        Wait at most HEARTBEAT_TIMEOUT seconds. Do not wait for a host that the previous health check already
+        found to be unreachable.
         """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
@@ -177,7 +177,7 @@ def judge_gateway(
             )
         )
         remedy = f"Start the daemon on {names}: systemctl start vswitchctl"
-    # Suspect the local uplink only if the heartbeats of all peers are missing.
+    # If no heartbeats arrive from any other host, this host's own uplink may be the cause.
     suspects = [*lost, own] if len(silent) == len(gateway.peers) else lost
     causes = [
         cause for suspect in suspects for cause in uplink_causes(topology, suspect.host, suspect.uplink)

@@ -25,24 +25,25 @@ MAX_PEERS: Final = 4
 """A host probes at most this many peers in each VLAN, so the cost does not grow with the cluster."""
 
 MAX_PATHS: Final = 160
-"""A soft limit on the number of (VLAN, peer host) pairs that one host probes.
+"""A soft limit on the number of (VLAN, remote host) pairs that one host probes.
 
-A host with many VLANs probes fewer peers in each VLAN, so that it has time to retry every probe.
+The limit leaves enough time to retry every probe. If there are many VLANs, fewer remote hosts are probed in
+each VLAN.
 """
 
 FIRST_TIMEOUT: Final = scaled(0.2)
 SECOND_TIMEOUT: Final = scaled(0.8)
-"""The timeout for retrying the VLAN probes that got no reply, in seconds.
+"""The seconds to wait for replies in the second round of VLAN probes.
 
-Before the retry, this host asks the probed hosts whether their switches are ready to reply.
+The second round repeats the unanswered probes, after checking whether the remote hosts are ready.
 """
 
 
 def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
-    """Choose the peer hosts that this host probes in each VLAN.
+    """Choose the remote hosts to probe in each VLAN.
 
-    Each host probes the next few hosts in alphabetical order. Uplinks that are already known to be down are
-    skipped.
+    A host probes a few hosts whose names follow its own name alphabetically. It skips uplinks that are known
+    to be down.
     """
     if not stored.topology.hosts or not any(uplink.place == host for uplink in layout.uplinks.values()):
         return []
@@ -97,9 +98,10 @@ class VlanObserver:
                 yield view.model_copy(update={"source": source})
 
     def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
-        """Probe the VLAN paths, and return whether each path works.
+        """Probe each VLAN path to a remote host, and return whether the path works.
 
-        A path without a reply is omitted from the result if the peer host may not be ready to reply.
+        A path is reported as broken only if the remote host is known to be ready for probes. Other paths that
+        get no reply are left out.
         """
         ofports = {} if snapshot.last_pass.ovs is None else snapshot.last_pass.ovs.ofports
         probe = partial(probe_paths, self._loop.openflow, ofports)
@@ -133,9 +135,9 @@ def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:
 
 
 def judge_vlans(paths: Sequence[VlanPath], results: Mapping[PathKey, bool]) -> Iterator[HealthView]:
-    """Yield the health of the VLANs of one uplink.
+    """Yield the health results for the VLANs of one uplink.
 
-    Each peer host that does not reply gets a separate `HealthView`, which lists the possible causes.
+    Each unreachable remote host gets its own result, which lists the possible causes.
     """
     by_network = defaultdict[str, list[VlanPath]](list)
     by_peer = defaultdict[str, list[VlanPath]](list)

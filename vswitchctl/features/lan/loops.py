@@ -1,9 +1,10 @@
-"""Detect loops in physical LANs, which send this host's own frames back to the host.
+"""Detect loops in physical LANs.
 
-The first sign of a loop is that a bridge learns the MAC address of a local endpoint on an uplink. A second
-device with the same MAC address, such as a cloned VM, has the same effect. To distinguish the two cases, the
-daemon sends a probe from a unique MAC address. If the bridge learns that address on an uplink, the LAN has a
-loop. The daemon sends probes only after it has seen a sign of a loop.
+A loop sends this host's frames back to it, so the MAC address of a local endpoint appears on an uplink. A
+duplicate MAC address, such as that of a cloned VM, causes the same symptom.
+
+The daemon tests for a loop only after it has seen this symptom. It sends a probe frame from a unique MAC
+address. If that address also appears on an uplink, the LAN has a loop.
 """
 
 from __future__ import annotations
@@ -100,9 +101,9 @@ def _uplink_network_of(view: MacView, intent: Intent) -> UplinkNetwork | None:
 
 
 class MacFaults(NamedTuple):
-    """The loops and duplicate MAC addresses that the MAC tables reveal.
+    """The loops and duplicate MAC addresses that were found in the MAC tables.
 
-    `duplicates` omits the duplicate addresses that a loop has caused.
+    A loop makes MAC addresses look duplicated. `duplicates` excludes these false reports.
     """
 
     duplicates: tuple[DuplicateMac, ...]

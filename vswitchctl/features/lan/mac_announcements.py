@@ -1,8 +1,8 @@
 """Announce VMs' MAC addresses with RARP when their traffic moves to a different uplink.
 
-Traffic moves when another host starts to relay it, or when a failed uplink recovers. The physical switch
-still forwards the VM's inbound frames to the old uplink, where they are dropped. Without an announcement, an
-idle VM would receive nothing until its entry in the switch's MAC table expires.
+This happens when a failed uplink recovers, or when traffic is rerouted through another host. The announcement
+updates the MAC table of the physical switch. Without it, frames for an idle VM would go to the old uplink and
+be dropped until the table entry expires.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.topology.graph.paths import LinkIndex, entries, wires
 
 NO_WIRES = LinkIndex({}, (), (), {}, {}, frozenset())
-"""An empty `LinkIndex`, used to save time if a topology's hosts share no physical LAN."""
+"""An empty `LinkIndex`. It avoids building a real index for a topology without a shared LAN."""
 
 
 class LanEntry(NamedTuple):

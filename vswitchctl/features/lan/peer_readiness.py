@@ -1,7 +1,7 @@
 """Ask other hosts whether their switches are ready to reply to VLAN probes.
 
-A host is ready if its vswitchctl supports VLAN probes and has applied the topology. Support was added without
-a change of the version number, so this module must query each host's API.
+A host is ready if it supports VLAN probes and has applied the topology. The version number of vswitchctl does
+not show whether a host supports the probes, so this module queries the host's API.
 """
 
 from __future__ import annotations
@@ -29,20 +29,20 @@ _PARTS: Final = PeerRequest(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
-    """The facts that determine whether another host can reply to VLAN probes.
+    """Describes whether a remote host is ready to reply to VLAN probes.
 
-    `is_older` is true if the host's vswitchctl is too old to support the probes. `parts` maps the name of
-    each topology to its state on that host.
+    `is_older` is true if the host's vswitchctl is too old to support the probes. `parts` holds the status of
+    each topology on the host, keyed by topology name.
     """
 
     is_older: bool = False
     parts: Mapping[str, PartView] = field(default_factory=dict)
 
     def has_applied(self, stored: Stored) -> bool:
-        """Check whether the peer host has installed the topology's flows.
+        """Check whether the remote host has installed the topology's flows.
 
-        A host with the status 'pending' passes the check. It has installed the flows, and is only waiting for
-        a network device.
+        The status 'pending' counts as installed, because it only means that the host is waiting for a network
+        device.
         """
         part = self.parts.get(stored.topology.name)
         return part is not None and (part.generation >= stored.generation or part.status is Status.PENDING)

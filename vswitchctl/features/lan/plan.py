@@ -1,4 +1,4 @@
-"""Warn about or refuse a topology change that makes several hosts share a physical LAN."""
+"""Check that it is safe to apply a topology change that connects several hosts to one LAN."""
 
 from __future__ import annotations
 
@@ -14,15 +14,18 @@ from vswitchctl.planning.older_hosts import hosts_before
 from vswitchctl.topology.graph.paths import wires
 
 FIRST_RELEASE_WITH_LANS = (0, 2, 0)
-"""The first release that fully supports shared LANs. Only some builds of 0.1.0 support shared LANs."""
+"""The first vswitchctl release in which every build lets several hosts share a physical LAN.
+
+Release 0.1.0 has this feature only in some builds.
+"""
 
 _RELEASE = ".".join(map(str, FIRST_RELEASE_WITH_LANS))
 
 
 def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[str]:
-    """Warn about uplinks that had 'lan: separate' and will share a LAN after the change.
+    """Warn if a change puts previously separate uplinks ('lan: separate') on the same LAN.
 
-    `known` is the stored version of the topology, or None if the topology is new.
+    `known` is the topology before the change, or None if the topology is new.
     """
     nodes = known.topology.nodes if known is not None else {}
     separate_uplinks = {name for name, node in nodes.items() if type(node) is Uplink and node.lan == SEPARATE}
@@ -39,10 +42,10 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
 
 
 def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: ReadHosts) -> None:
-    """Refuse a change that connects an outdated host through both a shared LAN and tunnels.
+    """Raise Conflict if a change would cause a loop on a host with an old vswitchctl release.
 
-    An old vswitchctl release would send broadcasts over both paths and create a loop. `known` is the topology
-    before the change. Raises Conflict.
+    The loop occurs if the host reaches other hosts through both a physical LAN and tunnels. Old releases send
+    broadcasts over both paths. `known` is the topology before the change.
     """
     sharing = _hosts_with_lan_and_tunnels(topology)
     if not sharing or (known is not None and sharing <= _hosts_with_lan_and_tunnels(known.topology)):

@@ -1,8 +1,8 @@
 """Find the standby gateway hosts that cannot take over because their daemon is stopped.
 
-Open vSwitch keeps sending a host's heartbeats while the daemon is stopped. Standby hosts with a lower
-priority would therefore wait forever for that host to take over. To prevent this, they contact its daemon,
-and ignore its heartbeats if the daemon does not reply.
+A host with a stopped daemon still looks alive, because Open vSwitch keeps sending its heartbeats. The next
+standby host would wait forever for it to take over. The next standby host therefore contacts the daemon
+directly, and ignores the heartbeats if there is no reply.
 """
 
 from __future__ import annotations
@@ -67,8 +67,8 @@ def find_stopped_standbys(
 ) -> Iterator[int]:
     """Yield the heartbeat IDs of standby hosts that cannot take over because their daemon is stopped.
 
-    Only hosts with a higher failover priority than `host` are checked. The host with the highest priority is
-    never reported, because its switch keeps serving the gateway without the daemon.
+    Only the hosts that come before `host` in the failover order are checked. The first host in the order is
+    exempt, because its switch keeps acting as the gateway without a daemon.
     """
     places, daemon_replies = placement(topology), dict[str, bool]()
     for order in lan_gateways(topology, wires(topology)).orders.values():

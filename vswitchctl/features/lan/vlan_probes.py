@@ -60,11 +60,11 @@ PathKey = tuple[str, str, PortKey, int | None, str, PortKey, int | None]
 def probe_paths(
     openflow: OpenFlowDriver, ofports: Mapping[PortKey, int], paths: Collection[VlanPath], timeout: float
 ) -> dict[PathKey, bool]:
-    """Probe the VLAN paths, and return whether each path got a reply. Omit unreliable results.
+    """Probe the VLAN paths, and return whether each path got a reply.
 
-    Each batch of probes is followed by a control probe that the local switch returns directly. A probe counts
-    as lost only if this control probe has returned. A busy daemon or a stopped switch is therefore not
-    mistaken for a missing VLAN.
+    A busy daemon or a stopped local switch can also cause missing replies. To detect this, each batch ends
+    with a test packet that the local switch sends straight back. If the test packet is lost, the batch's
+    unanswered probes do not count as failures. Paths without a reliable result are omitted.
     """
     tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
     local_probes: dict[bytes, list[bytes]] = {}

@@ -30,9 +30,9 @@ SETTLE_INTERVAL = 0.05
 class DeviceMtus(Worker, Watcher):
     """Corrects the MTUs of bridges and TAP devices after each reconcile pass, in a separate thread.
 
-    Some TAP devices do not belong to a libvirt network that vswitchctl created. Their VMs may rely on the
-    original MTU, so the worker never goes below that value. The worker restores the original MTU when
-    vswitchctl stops managing the device.
+    A TAP device outside vswitchctl's own libvirt networks is a special case, because its VM may rely on the
+    original MTU. The worker never sets a lower MTU than the original on that device. It restores the original
+    MTU when vswitchctl stops managing the device.
     """
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:

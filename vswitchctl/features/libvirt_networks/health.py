@@ -1,7 +1,7 @@
-"""Check whether the networks that VMs join through libvirt have free IP addresses.
+"""Check that each libvirt network still has free IP addresses for new VMs.
 
-A network whose endpoints are all listed in the topology file needs no check. Its addresses are assigned when
-the file is applied, and the file is rejected if there are too few addresses.
+Other networks need no check, because the topology file lists all of their endpoints. A shortage of addresses
+there is detected when the file is applied.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def judge_ranges(stored: Stored) -> Iterator[HealthView]:
             HealthView, kind="address-range", name=name, topology=topology.name, entity=f"networks/{name}"
         )
         if _has_free_address(NetworkPools(topology, name, named_addresses), used_addresses[name]):
-            # Ignore VMs that were refused an address earlier, because the network has room again.
+            # A network with a free address is healthy, even if it has run out of addresses before.
             yield view(health=Health.OK)
             continue
         vms = sorted(refused_vms[name])

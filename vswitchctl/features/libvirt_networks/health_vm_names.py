@@ -1,7 +1,7 @@
 """Check that each VM reference in a topology (`NETWORK/DOMAIN`) matches exactly one libvirt VM.
 
-Every host knows all VMs of a topology. The hosts divide the references among themselves to avoid duplicate
-reports.
+Every host has the data to check all references. To avoid duplicate reports, each result is reported by only
+one host.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ class NameObserver:
 def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
     """Yield health results that say whether each `NETWORK/DOMAIN` name matches exactly one VM.
 
-    Each host reports only some of the names, to avoid duplicates. If two VMs have the same name, the newer
-    VM's host reports the conflict, because the older VM's host may be down.
+    To avoid duplicates, only one host reports each result. A name conflict between two VMs is reported by the
+    host of the newer VM, because the other host may be down.
     """
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):
         holder = reference.member
-        # Report the result under the VM's network, so that only the network's tenant sees it.
+        # Attach the health result to the VM's network, so that other tenants cannot see the result.
         view = partial(
             HealthView,
             kind="vm-name",

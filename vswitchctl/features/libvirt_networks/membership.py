@@ -41,10 +41,10 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLED = scaled(60.0)
-"""The grace period, in seconds, after a VM has moved between hosts.
+"""The grace period after a VM has moved to another host, in seconds.
 
-The old host keeps the VM's NICs registered in the database for this long, so that the new host has time to
-register them. The new host also waits this long before it treats an unreachable old host as dead.
+During this period, the old host keeps the VM's NICs in the database while the new host registers them. After
+this period, the new host assumes that the old host is dead if it does not reply.
 """
 
 RETRY_INTERVAL = 10.0
@@ -56,10 +56,10 @@ REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libv
 
 @dataclass(slots=True)
 class Membership(Watcher):
-    """Keeps the libvirt networks up to date, and registers their VM NICs in the cluster database.
+    """Keeps libvirt's networks up to date, and records the attached VM NICs in the cluster database.
 
-    Any thread may call `wake` and `close`. The callback `answers` checks whether another host's daemon
-    replies, and may block for several seconds.
+    `wake` and `close` are thread-safe. `answers(host)` returns whether that host's daemon is reachable, and
+    may block for several seconds.
     """
 
     host: str
@@ -152,9 +152,9 @@ class Membership(Watcher):
     def _report(self) -> float | None:
         """Record in the cluster database which local VM NICs are attached to libvirt networks.
 
-        If a VM has moved to another host and left a shut-off copy here, delete its records. The new host can
-        then connect the NICs. After a migration, wait for a grace period before deleting, so that the new
-        host has time to add its own records.
+        A VM that has moved to another host may still be defined here in the shut-off state. This host deletes
+        its records of that VM, so that the new host can connect the NICs. After a migration, the deletion
+        waits for a grace period, so that the new host can register the NICs first.
 
         Return the seconds until the next run, or None if no grace period is running.
         """
@@ -191,7 +191,7 @@ class Membership(Watcher):
                     and not self.answers(owning_host[key])
                 ):
                     lost.append(key)
-                    # Restart the grace period, in case the VM's previous host claims the NIC again.
+                    # Reset the grace period timer, in case the VM's old host registers the NIC again.
                     self._asked.remove(key)
             elif (
                 key in foreign_reports
@@ -208,8 +208,8 @@ class Membership(Watcher):
         nics += [member.nic for member in departed if self._should_keep_report(member, domains, remote_nics)]
         self._log_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
-        # Removing a host from the cluster deletes the database records of its VM NICs.
-        # Cache the local NIC records, so that the VMs keep their IP addresses if this host is removed.
+        # If this host is removed from the cluster, the database forgets the NICs of its VMs.
+        # Keep a copy of the NIC records in memory, so that the VMs cannot lose their IP addresses.
         self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
@@ -256,9 +256,10 @@ class Membership(Watcher):
                 self.record_event(NewEvent(kind, message, *owner))
 
     def _log_refused_claims(self, intent: Intent) -> None:
-        """Log a warning and record an event, once for each NIC registration that was rejected.
+        """Log a warning and record an event for each newly rejected registration of a VM NIC.
 
-        If the cause may be a VM that is moving between hosts, wait for a grace period first.
+        A rejection may be temporary while a VM moves between hosts. In that case, report it only if it
+        outlasts the grace period.
         """
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
@@ -273,7 +274,7 @@ class Membership(Watcher):
     def _should_keep_report(
         self, member: Member, domains: ObservedDomains, there: Set[tuple[str, str]]
     ) -> bool:
-        """Return whether a NIC that has vanished from the local libvirt should stay in the database."""
+        """Return whether to keep a NIC's database record although libvirt no longer reports the NIC."""
         domain = next((candidate for candidate in domains.domains if candidate.uuid == member.domain), None)
         if domain is not None:
             return domain.unread and not domain.interfaces
@@ -285,7 +286,7 @@ class Membership(Watcher):
     def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
         """Return whether the grace period for `key` has elapsed. The first call starts the timer.
 
-        `_report` cancels the timer if it completes a run without calling this method for `key`.
+        Each run of `_report` must call this method again for `key`, or the timer is cancelled.
         """
         self._asked.add(key)
         return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED

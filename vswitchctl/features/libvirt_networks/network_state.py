@@ -74,10 +74,10 @@ def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> lis
 def joining_nics(
     wanted: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
-    """Yield the local VM NICs that are attached to libvirt networks that vswitchctl created.
+    """Yield the local VM NICs that are attached to one of vswitchctl's libvirt networks.
 
-    NICs that a topology file lists explicitly are skipped. The caller must therefore pass all known
-    topologies, exactly as their files declare them.
+    Skip the NICs that are already declared in a topology file. To make this check work, `topologies` must
+    contain every topology exactly as written in its file.
     """
     documents = {topology.name: topology for topology in topologies}
     owner_by_name = {network.name: owner for owner, network in wanted.items()}
@@ -114,11 +114,11 @@ def _declared_nics_and_macs(
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
     """Return the VM NICs and the MAC addresses that the topology files declare.
 
-    The first result is a set of (libvirt domain, MAC address) pairs. The second result maps each MAC address
-    to the (topology, tenant) pairs that use it.
+    The NICs are a set of (libvirt domain, MAC address) pairs. The MAC addresses have the form {MAC address:
+    {(topology, tenant), ...}}.
 
-    MAC addresses that vswitchctl generates are omitted. They cannot collide with libvirt's addresses, which
-    have a different prefix (see `model/document/derived_macs.py`).
+    Automatically generated MAC addresses are omitted. They cannot cause a conflict, because vswitchctl and
+    libvirt use different prefixes (see `model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:
@@ -141,12 +141,12 @@ def network_states(
     stored: Iterable[Stored],
     refused: Mapping[tuple[str, str], str] = NONE_REFUSED,
 ) -> tuple[dict[Owner, str], dict[Owner, Remark]]:
-    """Explain why libvirt networks and their NICs are not ready, for the status output.
+    """Return status messages for the libvirt networks and NICs that are not ready.
 
-    The first result lists the networks that still have to be defined or updated in libvirt. The second result
-    lists the networks and NICs that have a problem, such as a name conflict.
+    The result is (pending, problems). `pending` covers the networks that still have to be defined or updated
+    in libvirt. `problems` covers errors such as name conflicts.
 
-    `refused` contains libvirt's error messages, keyed by (libvirt URI, network name).
+    The argument `refused` holds libvirt's error messages, keyed by (libvirt URI, network name).
     """
     pending, problems = dict[Owner, str](), dict[Owner, str]()
     for entry in stored:
