@@ -27,13 +27,12 @@ class TapGuard(Watcher):
         self._plugged = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """After a reconcile pass, recreate the nftables table for TAP isolation if it is missing.
+        """Restore the nftables table after a reconcile pass, if any TAP device needs the table.
 
-        Do nothing if no TAP device is attached to Open vSwitch, or if the pass could not get a current list
-        of TAP devices.
+        If the pass could not read the host's devices, assume that the TAP devices have not changed.
         """
-        taps = {} if after.stale or after.netlink is None else after.netlink.owned.taps
-        self._plugged = any(not tap.master for tap in taps.values())
+        if not after.stale and after.netlink is not None:
+            self._plugged = any(not tap.master for tap in after.netlink.owned.taps.values())
         self.restore()
 
     def restore(self) -> None:

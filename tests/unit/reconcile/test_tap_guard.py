@@ -57,3 +57,13 @@ def test_a_kernel_without_such_tables_ends_no_pass() -> None:
     table.broken = True
     TapGuard(table.guard).passed(Pass(), after(""), PassChanges())
     assert not table.there
+
+
+def test_the_table_is_restored_while_the_switch_is_unreachable() -> None:
+    table = Table()
+    watcher = TapGuard(table.guard)
+    watcher.passed(Pass(), after(""), PassChanges())
+    watcher.passed(Pass(), after("", stale="no answer"), PassChanges())
+    table.there = False
+    watcher.restore()
+    assert table.there
