@@ -46,7 +46,7 @@ def operation_id(route: APIRoute) -> str:
 def noun_router(tag: str = "", prefix: str = "", *, below: str = PREFIX) -> APIRouter:
     """Create the FastAPI router for one type of API resource, such as hosts or tokens.
 
-    `tag` is the heading of the routes in the OpenAPI documentation. Omit it if each route sets its own tag.
+    The OpenAPI documentation groups the routes under the heading `tag`.
     """
     return APIRouter(
         prefix=below + prefix,

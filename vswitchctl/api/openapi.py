@@ -136,10 +136,9 @@ def describe(document: dict[str, Any], calls: Calls) -> None:
 
 
 def _describe_access(document: dict[str, Any], calls: Calls) -> None:
-    """Add the authentication requirements of each API route to the OpenAPI document.
+    """Add the required role of each route to the OpenAPI document (OpenAPI 3.1 section 4.8.30).
 
-    Each route lists the role that the bearer token must have (OpenAPI 3.1 section 4.8.30). The custom field
-    `x-tenants` says whether tenants may use the route.
+    Also add the field `x-tenants`, which says whether tenants may use the route.
     """
     components = document.setdefault("components", {})
     components.setdefault("securitySchemes", {})[SCHEME] = {

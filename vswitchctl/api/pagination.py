@@ -1,10 +1,6 @@
-"""Paginate, filter and sort the API's lists, and send them as a JSON array or as NDJSON.
+"""Collect API lists from all hosts, and then filter, sort and paginate them.
 
-A route handler lists only the local host's items, such as its bridges. This module adds the items of the
-remote hosts.
-
-A client requests the next page with a cursor. The cursor holds the sort key of the last returned item, so it
-stays valid when items are added or removed.
+The pagination cursor holds the sort key of the last item sent, so it stays valid if the list changes.
 """
 
 from __future__ import annotations
@@ -52,9 +48,9 @@ NAMING: Final = frozenset(
         "id",
     }
 )
-"""The names of the fields that the API sorts its lists by, such as `host` and `name`.
+"""The fields by which API lists are sorted, such as `host` and `name`.
 
-The sort uses these fields in the order in which the item's class declares them.
+If a model has several of these fields, the field that it declares first is the primary sort key.
 """
 
 FILTERS: Final = {
@@ -152,9 +148,9 @@ def _view_of(signature: inspect.Signature) -> type[View] | None:
 def _wrap_list_handler(
     path: str, endpoint: Callable[..., Any], signature: inspect.Signature, view: type[View]
 ) -> Callable[..., Any]:
-    """Wrap a route handler so that it accepts query parameters for pagination and filtering.
+    """Add query parameters for pagination and filtering to a route handler.
 
-    A blocking handler gets a synchronous wrapper, so that FastAPI still runs it in a worker thread.
+    A synchronous handler stays synchronous, so that FastAPI runs it in a worker thread.
     """
     filters = [name for name in _filters(view) if name not in signature.parameters]
     is_async = inspect.iscoroutinefunction(endpoint)
@@ -254,9 +250,9 @@ def _nested_view_types(view: type[View]) -> dict[str, type[View]]:
 
 
 def _matches_filter(one: View, name: str, value: str) -> bool:
-    """Return whether an item of an API list matches a query filter, such as `?tenant=red`.
+    """Return whether a list item matches a query filter, such as `?tenant=red`.
 
-    A match in a nested object, such as a VM's NIC, counts too. A tenant may be written as TOPOLOGY/NAME.
+    Nested objects are searched too. For example, a VM matches if one of its NICs matches.
     """
     if name in type(one).model_fields:
         field_value = getattr(one, name)
@@ -313,10 +309,10 @@ def _build_list_reply(
 
 
 def page_of(views: Iterable[View], names: Sequence[str], page: Page) -> tuple[list[View], str | None]:
-    """Sort a list, and return one page of it together with the cursor for the next page.
+    """Sort a list, and return the requested page and the cursor for the next page.
 
-    The cursor stores the sort key of the last item sent. Sort keys are not unique, so the cursor also counts
-    how many items with that key were sent. An invalid cursor raises UserError.
+    Several items can have the same sort key. The cursor therefore holds both the last key and the number of
+    items already sent with that key.
     """
 
     def key(one: View) -> tuple[Any, ...]:

@@ -26,22 +26,20 @@ def planned(
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
 ) -> PlanView:
-    """Ask each host to preview a topology update, and merge the replies into one plan.
+    """Ask every affected host what a topology update would change, and merge the replies.
 
-    An unreachable host causes a warning. A host that rejects the update causes an exception.
-
-    `hosts` must list every host that the topology uses before or after the update. `own` is a function that
-    returns the preview for the local host.
+    `hosts` must include the hosts of both the old and the new topology. Unreachable hosts cause only a
+    warning.
     """
     peers = peers_of(request)
-    # Leave the long topology diff out of replies to other daemons, which compute their own diff.
+    # If the caller is another daemon, omit the topology diff, which the caller computes itself.
     if caller_of(request).host:
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
     original = question_of(request)
     # Do not send default values, because older daemons reject fields that they do not know.
-    # Use `exclude_defaults`, because `exclude_unset` would keep every field of a stored topology.
+    # `exclude_unset` would omit nothing, because every field of a stored topology is set.
     content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
     question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
     replies = peers.ask_all(question, hosts - {peers.host})
@@ -66,9 +64,9 @@ def planned(
 
 
 def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
-    """Add the ID of this host's database to the host's report of planned changes.
+    """Add this host's database ID to a plan.
 
-    All hosts should share one database, so different IDs reveal a split brain.
+    The IDs of all hosts are compared later to detect a split brain.
     """
     local_host = peers.known().get(peers.host)
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})

@@ -170,9 +170,9 @@ def _allowed_methods(request: Request) -> list[str]:
 
 
 def _literal_length(path: str) -> int:
-    """Return the length of a URL path template without its placeholders, such as `{name}`.
+    """Count the characters of a route's path, ignoring placeholders such as `{name}`.
 
-    If several templates match a URL, this length identifies the most specific template.
+    A higher count means a more specific route.
     """
     return len(re.sub(r"\{[^}]*\}", "", path))
 

@@ -1,11 +1,10 @@
-"""Define which role each API route requires, and whether tenants may use the route.
+"""Define the access rules of the API routes.
 
-By default, GET requires the viewer role, other methods require the operator role, and tenants have no access.
-Use the `@access` decorator to override these defaults.
+By default, reading needs the viewer role, writing needs the operator role, and tenants have no access. The
+`@access` decorator overrides these defaults.
 
-A tenant must see only its own data. The API automatically filters replies that are lists. Any other route
-must declare a `TenantDep` or `InventoryDep` parameter and use it to filter the reply. Otherwise the API
-denies tenants access to the route.
+Tenants must see only their own data, so lists are filtered automatically. To allow tenants on any other
+route, filter its reply with a `TenantDep` or `InventoryDep` parameter.
 """
 
 from __future__ import annotations
@@ -27,10 +26,9 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The access rule of an API route.
+    """The role that an API route requires, and whether tenants may use the route.
 
-    `role` is the required role. If `role` is None, the HTTP method determines the role. `tenants` is true if
-    a token that is restricted to a tenant may use the route.
+    If `role` is None, reading needs the viewer role and writing needs the operator role.
     """
 
     role: Role | None = None
@@ -73,7 +71,7 @@ class Calls:
     def __init__(self, routes: Iterable[BaseRoute], open_paths: frozenset[str]) -> None:
         """Record the permissions that each API route requires.
 
-        `open_paths` lists URL paths that are safe for every tenant to read, such as `/openapi.json`.
+        All tenants may read the URLs in `open_paths`, such as `/openapi.json`.
         """
         self._calls = []
         for context in iter_route_contexts(list(routes)):

@@ -24,10 +24,9 @@ def has_entity(known: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) 
 
 
 def own_endpoint(known: dict[str, TenantPart], text: str) -> str:
-    """Resolve an endpoint name in a tenant's request to the form 'TOPOLOGY/ENDPOINT'.
+    """Look up one of the tenant's endpoints, and return its full name 'TOPOLOGY/ENDPOINT'.
 
-    The topology is needed because other tenants may use the same endpoint name. Raise NotFound if the tenant
-    has no such endpoint, and UserError if the name is ambiguous.
+    The short name alone could also match another tenant's endpoint.
     """
     topologies = [name for name in known if has_entity({name: known[name]}, text, ("interfaces", "nodes"))]
     if not topologies:

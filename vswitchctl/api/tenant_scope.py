@@ -62,9 +62,9 @@ ALLOWED_FLOW_FILTERS = frozenset(
         *("match", "packet", "source", "sort", "limit", "window", "after"),
     )
 )
-"""The filters that a tenant may use when listing OpenFlow flows.
+"""The query filters that a tenant may use when listing OpenFlow flows.
 
-This module ensures that these filters reveal nothing about other tenants.
+These filters must not reveal anything about other tenants.
 """
 
 ALLOWED_TRACE_FIELDS = frozenset(("source", "to", "protocol", "port", "source_port", "version", "size"))
@@ -81,10 +81,9 @@ ENTITY_FILTERS = {
     "port": ("port", ("interfaces", "links", "nodes")),
     "entity": ("entity", ("",)),
 }
-"""The query parameters that name an object, such as `?network=web`.
+"""The query filters in which a tenant may name only its own objects, such as `?network=web`.
 
-The API checks that the requesting tenant owns the named object. Each value is a pair of a label for error
-messages and the object types to search.
+Each filter maps to (label for error messages, object types to search).
 """
 
 V = TypeVar("V", bound=View)
@@ -162,10 +161,9 @@ class TenantScope:
         return tuple(view for view in results if view is not None)
 
     def arguments(self, given: Mapping[str, Any], topology: str | None) -> dict[str, Any]:
-        """Check the arguments of a tenant's list request, and return them for the route handler.
+        """Return the arguments of a list request, restricted to the tenant's own objects.
 
-        Raise NotFound if an argument names an object that the tenant does not own. Queries for MAC addresses
-        and conntrack entries are narrowed to the tenant's own entries.
+        Raise NotFound if an argument names an object that the tenant does not own.
         """
         arguments, filters = dict(given), {"topology": topology, **given}
         for name, value in given.items():
@@ -225,7 +223,7 @@ class TenantScope:
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
         """Return the tenant's ACL log lines whose sequence number is greater than `after`.
 
-        If there are none, wait up to `timeout` seconds. Log lines of other tenants do not end the wait.
+        Wait up to `timeout` seconds for the first matching line.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -315,7 +313,7 @@ class TenantScope:
         return self._without_foreign_fault(view)
 
     def _without_foreign_fault(self, view: TraceView) -> TraceView:
-        """Redact a packet trace if the packet was lost at a component that the tenant does not own."""
+        """Hide the cause of a traced packet's loss, unless the tenant owns the faulty component."""
         for direction, path in (("forth", view.forth), ("back", view.back)):
             if path is not None and path.fault is not None and not self.views([path.fault]):
                 sentence = f"lost: {HIDDEN_FAULT.reason}. {HIDDEN_FAULT.remedy}"
@@ -325,10 +323,10 @@ class TenantScope:
         return view
 
     def _foreign_path_error(self, ways: Iterable[Way], known: dict[str, TenantPart]) -> Forbidden:
-        """Return the Forbidden error for a tenant whose packet trace crosses objects of other owners.
+        """Return the error for a packet trace that passes through objects that the tenant does not own.
 
-        The error message keeps the names of those objects secret. It may name an ACL that is attached to the
-        tenant's own interface, because the tenant already knows that name.
+        The message names none of these objects, except for ACLs that the tenant can already see on its own
+        interfaces.
         """
         shared_acls = {
             f"{name}/acls/{acl}": acl

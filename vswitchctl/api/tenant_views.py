@@ -1,6 +1,6 @@
-"""Remove references to other tenants' objects from the API lists that a tenant receives.
+"""Hide other tenants' objects in the API lists that a tenant receives.
 
-Each function cleans one list item. A result of None hides the whole item from the tenant.
+Each function returns a redacted list item, or None to omit the item.
 """
 
 from __future__ import annotations

@@ -62,10 +62,9 @@ class _ParsedBody:
 
 
 class DocumentParser:
-    """A parser for JSON topologies that makes small edits of a large topology fast.
+    """A JSON topology parser that reuses the Python objects of unchanged parts of a topology.
 
-    If an object, such as a network, is unchanged, the parser returns the same Python instance as before.
-    Validation, planning and flow compilation can then skip that object.
+    Small edits are therefore fast, because validation, planning and compilation skip the reused objects.
     """
 
     def __init__(self) -> None:
@@ -89,7 +88,7 @@ def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topolog
 
 
 class FileParser:
-    """A parser for YAML topology files. To save time, it reuses the objects that were not edited."""
+    """A YAML topology parser that saves time by reusing unchanged objects from the previous parse."""
 
     def __init__(self) -> None:
         self._last: tuple[ReadFile, TopologyDocument] | None = None
@@ -119,10 +118,10 @@ class FileParser:
 
 @without_collecting
 def _parse_body(body: bytes, digest: bytes, last: _ParsedBody | None) -> _ParsedBody:
-    """Parse the JSON topology in a request. Raise ValidationError if it does not match the schema.
+    """Parse the JSON topology in a request body, or raise ValidationError.
 
-    `last` is the result for the previous request. If only ACLs and groups have changed since then, the rest
-    of that result is reused to save time.
+    If only the ACLs and groups differ from the previous request (`last`), the other sections are not parsed
+    again.
     """
     try:
         data = from_json(body)
@@ -159,9 +158,9 @@ FileName = Annotated[
         ),
     ),
 ]
-"""The query parameter that gives the name of the uploaded topology file.
+"""The query parameter for the name of the uploaded topology file.
 
-The length is limited to save memory, because the daemon stores the file name once per topology object.
+The name is stored with every object of the topology, so its length is limited to save memory.
 """
 
 

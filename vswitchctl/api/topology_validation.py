@@ -57,10 +57,9 @@ def validation(draft: Draft) -> ValidationView:
 
 
 def _add_removal_remedy(error: Finding, topology: Topology, kept: Collection[str]) -> Finding:
-    """Extend a validation error with the advice to run `vswitchctl node remove`, if that would help.
+    """Suggest `vswitchctl node remove` in a validation error about one of the nodes in `kept`.
 
-    `kept` lists the nodes that were added through the CLI or API instead of the topology file. The user
-    cannot edit these nodes in the file, so errors about them or their links need this advice.
+    These nodes were added through the CLI or API, so the user cannot fix them by editing the topology file.
     """
     link = re.match(r"links\[(\d+)\]", error.path)
     is_about_node = any(f"{error.path}.".startswith(f"nodes.{name}.") for name in kept)
@@ -80,7 +79,7 @@ def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
     """Validate an uploaded topology, and return the stored topology of the same name, if any."""
     name = document.topology.name
     stored = known(host, name)
-    # For a rollback, accept values from the topology's history even if they break newer rules.
+    # Let a rollback restore old values, even if newer validation rules would reject them.
     check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
     return stored
 
@@ -99,13 +98,10 @@ def _past_versions(host: Host, name: str) -> Iterator[Topology]:
 def check(
     document: TopologyDocument, known: Stored | None = None, past: Callable[[], Iterable[Topology]] = tuple
 ) -> None:
-    """Validate a topology, and raise InvalidTopology with every error and its position in the file.
+    """Validate a topology, and raise InvalidTopology with all errors.
 
-    `known` is the currently stored version of the topology. Unchanged objects are not validated again.
-
-    Some validation rules were added in later releases of vswitchctl. A value may break such a rule if an
-    earlier version of the topology had the same value. `past` is a function that returns the earlier
-    versions.
+    For backward compatibility, newer validation rules do not reject values that the topology has used before.
+    `known` is the topology's stored version, and `past()` returns its older versions.
     """
     topology, sources = document.topology, document.sources
 

@@ -21,10 +21,10 @@ from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
 OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
-"""The key under which the idempotency middleware stores a callback in the ASGI scope.
+"""The ASGI scope key of a callback that must be called when a request starts an operation.
 
-The callback tells the middleware that the request has started an operation. If the client retries the
-request, the middleware can then avoid starting the operation twice.
+The idempotency middleware provides the callback, so that a retried request does not start the operation
+twice.
 """
 
 Wait = Annotated[
@@ -62,17 +62,17 @@ class Write:
         self._wait = wait
 
     def expected(self, topology: str) -> int | None:
-        """Return the topology version that the client expects, based on headers such as If-Match.
+        """Return the topology version that the client's If-Match or If-None-Match header requires.
 
-        The value 0 means that the topology must not exist yet. None means that any version is acceptable.
+        Return 0 if the topology must not exist yet, and None if any version is acceptable.
         """
         return self.condition.expected(self.host, topology)
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
         """Start a topology change, and return the HTTP reply.
 
-        The status is 200 if the change succeeded, and 502 if it failed. The status is 202 if the change is
-        still running or the client chose not to wait.
+        The status is 200 on success, 502 on failure, and 202 if the reply does not wait for the change to
+        finish.
         """
         operation = await in_thread(self._waiting, start)
         on_started: Callable[[OperationView], None] | None = self._request.scope.get(OPERATION_CALLBACK_KEY)

@@ -28,10 +28,9 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.plan import PlanView
 
 TIMEOUT = scaled(300.0)
-"""The default number of seconds to wait for a topology change to finish.
+"""The default timeout for a topology change, in seconds.
 
-Creating 1,000 network namespaces takes far less time. The timeout keeps a script from hanging if the change
-never finishes.
+The timeout keeps scripts from hanging, but is ample even for creating 1,000 network namespaces.
 """
 
 MAX_STEP_WIDTH = 30
@@ -114,8 +113,7 @@ def confirm(
 ) -> None:
     """Show the planned changes, and ask the user for confirmation unless --yes is given.
 
-    Another user may edit the topology while the prompt is open. The caller must therefore check the
-    topology's version when it applies the changes.
+    When applying the changes, the caller must check that the topology was not edited during the prompt.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
     declared = declared_part(plan)
@@ -123,7 +121,7 @@ def confirm(
     if yes or not (changes_hosts or (declared is not None and declared.changes)):
         return
     if sys.stdin is None or not sys.stdin.isatty():
-        if not changes_hosts:  # Skip the confirmation if no device or OpenFlow flow changes.
+        if not changes_hosts:  # Do not require --yes if no devices or flows would change.
             return
         raise UserError("cannot ask for confirmation: standard input is not a terminal", "add --yes")
     if not ask_yes_or_no(question):
@@ -165,8 +163,7 @@ def finish(
 def _format_success(last: OperationView, plan: PlanView | None) -> str:
     """Return a success message such as 'web: in sync (generation 3, 12 changes, 0.4 s)'.
 
-    If several hosts are involved, the number of changes comes from `plan`, because the daemon counts only its
-    local changes.
+    The daemon counts only its own host's changes, so the total for several hosts is taken from `plan`.
     """
     changes = counted(last.total, "change")
     if last.hosts and plan is not None:

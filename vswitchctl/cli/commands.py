@@ -1,7 +1,6 @@
-"""The table of all CLI commands, and the code that loads a command on demand.
+"""List all CLI commands, and load each command on demand.
 
-Loading all commands into Typer takes longer than running a typical command. The CLI therefore loads them all
-only to print the help or to suggest a correction for a mistyped command.
+Loading every command is slow, so the CLI does that only to print the help or to suggest a fix for a typo.
 """
 
 from __future__ import annotations

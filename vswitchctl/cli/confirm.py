@@ -57,10 +57,7 @@ def _confirm_change(client: Client, name: str) -> GenerationView:
 
 
 def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None:
-    """Ask the user to confirm a topology change before the daemon automatically rolls it back.
-
-    Print the deadline. On a terminal, the user can confirm by pressing Enter.
-    """
+    """Ask the user to confirm a topology change, and show when it would otherwise be rolled back."""
     name, number = operation.topology, operation.generation
     terminal = console(err=True)
     view = _fetch_topology_if_current(client, operation)

@@ -48,7 +48,7 @@ def run(
     from vswitchctl.daemon.switch import open_switch
 
     with open_switch(settings) as switch:
-        from vswitchctl.daemon import main  # Import while Open vSwitch sends its flows, to save time.
+        from vswitchctl.daemon import main  # Run this slow import while the switch's flows load.
 
         gc.freeze()
         gc.enable()

@@ -30,10 +30,9 @@ if TYPE_CHECKING:
     from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
-"""The maximum number of flows to count beyond `--limit`.
+"""The `flows` command counts at most this many of the flows that `--limit` omits.
 
-The `flows` command tells the user how many more flows exist. It stops counting here, because a full count is
-slow on a large switch.
+Counting all flows would be slow on a large switch.
 """
 
 

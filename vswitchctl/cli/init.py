@@ -174,9 +174,9 @@ def _default_name(file: Path, template: Template) -> str:
 
 
 def _cluster_hosts(ctx: typer.Context, request: Request) -> dict[str, str]:
-    """Ask the daemon for the names and IP addresses of the cluster's hosts.
+    """Fetch the names and IP addresses of the cluster's hosts, if the topology template needs them.
 
-    Return an empty dictionary if the request fails, or if the chosen template needs no further host data.
+    Return an empty dictionary if the request fails.
     """
     from vswitchctl.cli.common.client import Client
 

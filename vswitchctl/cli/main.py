@@ -113,7 +113,7 @@ def main() -> None:
     """Run the command in `sys.argv`, and exit with the command's exit code."""
     gc.set_threshold(GC_THRESHOLD)
     for stream in (sys.stdout, sys.stderr):
-        # Python sets sys.stdout or sys.stderr to None if that stream is closed at startup.
+        # Skip stdout or stderr if it is None, which means that it was closed at startup.
         if isinstance(stream, TextIOWrapper):
             # Always write UTF-8, because an ASCII locale cannot encode all texts of a topology file.
             stream.reconfigure(encoding="utf-8", errors=stream.errors)

@@ -22,10 +22,9 @@ MIB = 2**20
 
 
 class LeftBehind(StrEnum):
-    """The values of `--leave`, which lets a VM migrate without a resource such as its TPM state.
+    """The resources that a migrating VM may leave behind (`--leave`), such as its TPM state.
 
-    This enum is a copy of `model.views.vms.Belonging`, because importing the original would slow down
-    `--help`.
+    This enum duplicates `model.views.vms.Belonging` to avoid a slow import.
     """
 
     TPM = "tpm"

@@ -83,10 +83,7 @@ def migrations(
 
 
 def _vm_name(view: MigrationView) -> str:
-    """Return a readable name for a migrated VM.
-
-    Some migration records identify the VM by its UUID. For those records, use the VM's name in the topology.
-    """
+    """Return the libvirt name of a migrated VM, or its node name if only a UUID was recorded."""
     return view.entity.removeprefix("nodes/") if UUID.fullmatch(view.domain) else view.domain
 
 

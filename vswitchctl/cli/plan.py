@@ -37,8 +37,7 @@ EXIT_CHANGES = 2
 OUTWARD_KINDS = frozenset({"route", "uplink", "lan"})
 """The kinds of objects that connect a topology to external networks.
 
-The `plan` command warns when one of these objects changes, because its traffic analysis does not cover
-external traffic.
+The `plan` command cannot predict effects on external traffic, so it warns if these objects change.
 """
 
 VerboseOption = Annotated[
@@ -87,8 +86,7 @@ def declared_part(view: PlanView) -> DeclaredPlan | None:
 def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, document: object = None) -> None:
     """Print the planned changes on standard output, or on standard error if `err` is true.
 
-    `document` is the parsed topology file. It is used to skip warnings that were already printed when the
-    file was loaded.
+    Warnings that were printed while loading the topology file (`document`) are not repeated.
     """
     has_table = view.changes and (verbose or declared_part(view) is None)
     if has_table or not is_plain(sys.stderr if err else sys.stdout):
@@ -197,7 +195,7 @@ def _repair_text(view: PlanView, verbose: bool) -> str:
     counts = ((len(_device_actions(view)), "device"), (flow_total(view), "flow"))
     repaired = " and ".join(counted(count, noun) for count, noun in counts if count)
     hints = [] if verbose else ["Add --verbose for details."]
-    # Changed flows do not prove drift: reordering routes or NAT entries also changes flow cookies.
+    # Report drift only if devices differ. Flows can differ just because routes were reordered.
     if _device_actions(view):
         cause = "A host has drifted from the topology."
     else:

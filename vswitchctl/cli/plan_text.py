@@ -40,8 +40,8 @@ NOT_SET: Final = "(not set)"
 def change_lines(changes: Sequence[DeclaredChange], *, verbose: bool) -> Iterator[Line]:
     """Yield one line of output for each planned change.
 
-    Unless `verbose` is true, each category, such as "added namespaces", gets at most MAX_LINES lines. A long
-    category therefore cannot crowd out the others.
+    Without `verbose`, each category (such as added namespaces) is limited to MAX_LINES, so that all
+    categories stay visible.
     """
     totals = Counter((change.kind, change.action) for change in changes)
     seen = Counter[tuple[str, str]]()

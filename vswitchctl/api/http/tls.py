@@ -107,10 +107,9 @@ class TlsFiles:
 
 
 class Telling:
-    """An SSL context wrapper that sends the TLS alert to the client if the handshake fails.
+    """An SSL context for one connection that tells the client why a TLS handshake failed.
 
-    asyncio alone would close the connection without sending OpenSSL's alert (RFC 8446 section 6.2). Each
-    instance serves one connection.
+    It sends the TLS alert (RFC 8446 section 6.2), which asyncio would otherwise discard.
     """
 
     def __init__(self, context: ssl.SSLContext, connection: socket.socket) -> None:
@@ -139,10 +138,9 @@ class Telling:
 
 
 def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
-    """Return a socket that listens on 'ADDRESS:PORT' or '[ADDRESS]:PORT'.
+    """Return a TCP socket that listens on 'ADDRESS:PORT'. Raise Conflict if the port is in use.
 
-    Binding succeeds if the host does not have the address yet, for example while it waits for DHCP. Raise
-    Conflict if the address is in use, and UserError for any other failure.
+    This works even before the IP address is assigned to the host, for example by DHCP.
     """
     family, address, port = parse_address(text, setting)
     listener = socket.socket(family, socket.SOCK_STREAM)
@@ -199,10 +197,9 @@ def parse_address(text: str, setting: str = "api_listen") -> tuple[socket.Addres
 
 
 def peer_address(text: str) -> str:
-    """Return the 'ADDRESS:PORT' at which other hosts can connect to this daemon.
+    """Validate the `peer_listen` setting, and return it as 'ADDRESS:PORT'.
 
-    `text` is the value of the `peer_listen` setting. If it has no port, the default port is added. An invalid
-    address, a wildcard address or port 0 raises UserError.
+    Other hosts connect to this address, so wildcard addresses and port 0 raise UserError.
     """
     try:
         ip = ip_address(text.removeprefix("[").removesuffix("]"))

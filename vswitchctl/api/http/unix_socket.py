@@ -23,10 +23,10 @@ BACKLOG = 128
 
 
 def bind_socket(path: Path) -> socket.socket:
-    """Return a listening Unix socket with mode 0600, replacing a stale socket file if necessary.
+    """Create a listening Unix socket with mode 0600.
 
-    Raise Conflict if another daemon listens on the path or if the file is not a socket. Raise UserError if
-    bind() fails.
+    A stale socket file is replaced. Raise Conflict if a running daemon or another kind of file occupies the
+    path.
     """
     if len(os.fsencode(path)) > SOCKET_PATH_MAX:
         raise UserError(
@@ -46,10 +46,9 @@ def bind_socket(path: Path) -> socket.socket:
 
 @contextlib.contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Take an exclusive lock on the directory that contains the API socket.
+    """Lock the socket's directory, so that two daemons cannot create the API socket at once.
 
-    The lock prevents two daemons from creating the socket at the same time. Take the lock before checking for
-    an existing socket, and release it after listen().
+    Hold the lock from the check for an existing socket until listen() returns.
     """
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -80,7 +79,7 @@ def _remove_stale(path: Path) -> None:
 def _listen(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        # Restrict the permissions before bind(), which on Linux copies them to the new socket file.
+        # Set the permissions first, so that bind() creates the socket file with mode 0600.
         # Use fchmod() instead of umask(2), because the umask affects all threads.
         os.fchmod(listener.fileno(), 0o600)
         listener.bind(str(path))

@@ -12,9 +12,9 @@ from vswitchctl.api.roles import access
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 
 MAX_LOG_WAIT = 5.0
-"""The maximum number of seconds that a long-polling request waits for a new ACL log line.
+"""The maximum long-polling timeout for the ACL log, in seconds.
 
-Each waiting request occupies a thread. If the client disconnects, the thread is freed within this time.
+The timeout is short because each waiting request occupies a thread, even after its client disconnects.
 """
 
 After = Annotated[

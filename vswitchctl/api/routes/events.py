@@ -157,7 +157,7 @@ async def events(
     host: HostDep,
     chosen: Annotated[EventFilter, Depends(_filter)],
     start: Annotated[int, Depends(_resume_position)],
-    format: Annotated[  # `format` shadows a Python builtin, but must match the URL parameter.
+    format: Annotated[  # The builtin name `format` is needed for `?format=` in the URL.
         Format,
         Query(
             description=(
@@ -199,10 +199,9 @@ def _read_stored_batches(journal: Journal, chosen: EventFilter, start: int) -> I
 
 
 class _EventNotifier:
-    """Notifies the open HTTP event streams when the daemon logs a new event.
+    """Wakes the asyncio tasks that stream events to HTTP clients when a new event is logged.
 
-    The streams wait with asyncio, so they need no threads. Events that arrive close together cause a single
-    notification.
+    A burst of events wakes the tasks only once.
     """
 
     def __init__(self, journal: Journal) -> None:
@@ -213,9 +212,9 @@ class _EventNotifier:
 
     @property
     def next(self) -> asyncio.Event:
-        """Return an `asyncio.Event` that will be set when the daemon logs its next event.
+        """Return an `asyncio.Event` that is set when the event log gets its next entry.
 
-        To avoid missing an event, first get this property, then read the event log, and then wait.
+        Get this property before you read the log, or you may miss an entry.
         """
         return self._next
 
@@ -237,9 +236,9 @@ class _EventNotifier:
 
 
 class Bells:
-    """A single subscription to the daemon's event log, shared by all HTTP event streams.
+    """Lets all HTTP event streams share one subscription to the daemon's event log.
 
-    The streams must run in the same asyncio loop. The subscription ends when the last stream closes.
+    All streams must run in the same asyncio loop.
     """
 
     def __init__(self) -> None:
@@ -266,8 +265,7 @@ class Bells:
 async def _stream(journal: Journal, chosen: EventFilter, start: int, bells: Bells) -> AsyncIterator[str]:
     """Yield server-sent events (html.spec.whatwg.org, section 9.2) until the client disconnects.
 
-    The next batch is read only after the previous batch has been sent, so a slow client holds at most one
-    batch in memory.
+    Events are read and sent one batch at a time, so that a slow client cannot fill the daemon's memory.
     """
     with bells.bell(journal) as notifier:
         yield ": the stream begins with the stored events\n\n"

@@ -203,7 +203,7 @@ async def flows(
             )
         ),
     ] = None,
-    format: Annotated[  # `format` shadows a Python builtin, but must match the URL parameter.
+    format: Annotated[  # The builtin name `format` is needed for `?format=` in the URL.
         Format | None,
         Query(
             description=(
@@ -235,10 +235,9 @@ async def flows(
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:
-    """Build an HTTP response, and use streaming only if the body has several chunks.
+    """Return a streaming response for a long body, and a plain response for a short body.
 
-    Short bodies are not streamed, because streaming needs a worker thread and 260 kB of memory for
-    compression.
+    A plain response is cheaper, because each stream needs a thread and 260 kB for compression.
     """
     first = list(islice(parts, 2))
     if len(first) < 2:

@@ -72,7 +72,7 @@ def networks(host: HostDep, everywhere: EverywhereDep) -> tuple[NetworkView, ...
 @access(tenants=True)
 def routers(host: HostDep, scope: TenantDep, everywhere: EverywhereDep) -> tuple[RouterView, ...]:
     """List the routers with their networks, gateways, routes and status."""
-    # Avoid the parameter name `tenant` here, because it would override the API's `?tenant=` filter.
+    # The tenant parameter is named `scope` to avoid a clash with the `?tenant=` query filter.
     if scope:
         return scope.routers(everywhere=everywhere)
     return host.inventory.list_with_status(router_views, everywhere=everywhere)

@@ -94,7 +94,7 @@ def addresses(host: HostDep, tenant: TenantDep, network: NetworkName = None) -> 
     views = host.inventory.list_views(
         lambda stored: address_views(stored, route_views(stored), nat_views(stored))
     )
-    # Renumber a tenant's rows, because gaps would reveal how many addresses other tenants have.
+    # Renumber the rows, because gaps in the numbering would reveal other tenants' address counts.
     if tenant:
         own_views = enumerate(tenant.reduced(views, own_address), 1)
         views = tuple(view.model_copy(update={"number": number}) for number, view in own_views)

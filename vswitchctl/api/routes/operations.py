@@ -21,9 +21,9 @@ from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.planning.cluster_progress import ClusterOperations
 
 HEARTBEAT_INTERVAL = 5.0
-"""The number of idle seconds after which a progress stream repeats its last line as a heartbeat.
+"""The heartbeat interval of an idle progress stream, in seconds.
 
-The heartbeat lets both sides detect a lost connection. The server can then free the stream's thread.
+Heartbeats reveal a lost connection, so that the server can free the stream's thread.
 """
 
 UNCOMPRESSED_HEADERS = {"Content-Encoding": "identity"}
@@ -110,8 +110,7 @@ async def _wait_for_local_end(
 ) -> OperationView:
     """Wait for an operation on the local host, such as applying a topology, to finish.
 
-    This function wakes up only at the end, because waking a thread for every progress update would slow the
-    operation down.
+    Progress updates are ignored, because handling them would slow the operation down.
     """
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
 
@@ -128,8 +127,7 @@ async def _wait_for_local_end(
 def _block_until_end(host: Host, seen: OperationView, timeout: float) -> OperationView:
     """Block until an operation finishes or the timeout expires, and return the operation's state.
 
-    Call this function in a worker thread, so that the asyncio loop does not have to handle each progress
-    update.
+    Run this function in a worker thread, to keep the load off the asyncio loop.
     """
     deadline = time.monotonic() + timeout
     while seen.state is OperationState.RUNNING and (remaining := deadline - time.monotonic()) > 0:

@@ -1,7 +1,6 @@
-"""API routes that create, replace or remove one ACL or group of a running topology.
+"""API routes that change one ACL or group without applying the whole topology again.
 
-A group is a named set of endpoints or addresses for use in ACL rules. The daemon processes only the changed
-ACL or group, and not the whole topology.
+A group is a named set of endpoints or addresses for use in ACL rules.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ from vswitchctl.model.views.operations import OperationView
 router = noun_router("acls", "/topologies/{topology}")
 
 MAX_LINES_LENGTH = 16 * 1024
-"""The maximum length of the `lines` query parameter, a list of line numbers such as '31,32,35'.
+"""The maximum length of the query parameter `lines`, which lists the line numbers of ACL rules.
 
-The list has one number per ACL rule. Even 1,000 rules need only about 8 kB.
+The limit is generous: 1,000 rules need about 8 kB.
 """
 
 LinesText = Annotated[
@@ -80,10 +79,9 @@ async def delete_group(topology: str, name: str, write: ChangeDep) -> Response:
 
 
 def _parse_line_numbers(text: str, source: str, rules: int) -> tuple[int, ...]:
-    """Parse a list such as '31,32,35', which gives the line number of each ACL rule in a file.
+    """Parse the line numbers of an ACL's rules from a string such as '31,32,35'.
 
-    An empty list is allowed. Otherwise, raise UserError if the list has the wrong length or if `source`
-    contains no file name.
+    If numbers are given, there must be one for each rule, and `source` must name the file.
     """
     lines = tuple(map(int, text.split(","))) if text else ()
     if lines and len(lines) != rules:

@@ -152,8 +152,7 @@ async def live(
 def _watch_drops(request: Request, host: Host, query: LiveQuery) -> tuple[Batches, dict[str, str]]:
     """Start monitoring dropped packets on the hosts that match the query.
 
-    Return a single stream with the drops from all these hosts, and an error message for each host on which
-    monitoring could not start.
+    Return the merged stream of drops, and an error message for each host that cannot be monitored.
     """
     peers = peers_of(request)
     watched_peers: list[str] = []

@@ -1,7 +1,6 @@
-"""The client of the daemon's REST API, which all commands use.
+"""The client that all commands use to call the daemon's REST API.
 
-Each method imports only the pydantic models that it needs, because importing all models would slow the start
-of every command.
+Pydantic models are imported inside the methods, so that commands start quickly.
 """
 
 from __future__ import annotations
@@ -48,10 +47,9 @@ def quote_name(name: str) -> str:
 
 
 class Client(Transport):
-    """The REST API client that the CLI commands use to talk to the daemon.
+    """A client for the daemon's REST API, with methods for common and multi-step requests.
 
-    A request has its own method here if several commands use it or if it takes several steps. For all other
-    requests, use the generic methods of the base class `Transport`.
+    For other requests, use the generic methods inherited from `Transport`.
     """
 
     def __init__(
@@ -64,8 +62,8 @@ class Client(Transport):
     ) -> None:
         """Create an API client for a local or remote daemon.
 
-        With `validate=False`, plans and progress reports are returned as plain JSON objects. This lets
-        `vswitchctl apply` skip the slow import of pydantic.
+        Pass `validate=False` to get plans and progress reports as plain JSON, which avoids the slow import of
+        pydantic.
         """
         super().__init__(daemon, host, missing)
         self._validate = validate
@@ -119,10 +117,9 @@ class Client(Transport):
     def _write(
         self, method: str, path: str, body: BaseModel | YamlFile | None, wait: float | None, **query: Any
     ) -> OperationView:
-        """Send a request that changes a topology, and wait up to `wait` seconds for the result.
+        """Request a topology change, and wait up to `wait` seconds. Raise ApplyError if it fails.
 
-        The API limits how long one request may wait, so a long wait continues in a second request. Raise
-        ApplyError if the change fails.
+        A long wait takes two requests, because the API limits the duration of a write request.
         """
         first_wait = None if wait is None else min(wait, MAX_WRITE_WAIT)
         operation = self._parse_operation(self.send(method, path, body, {"wait": first_wait, **query}))
@@ -259,10 +256,9 @@ class Client(Transport):
             raise self._disconnect_error()
 
     def follow(self, query: dict[str, Any]) -> Iterator[EventView]:
-        """Yield the daemon's recent events, and then yield each new event indefinitely.
+        """Yield the daemon's recent events, and then each new event as it happens.
 
-        After a lost connection, the stream resumes after the last received event. After a restart of the
-        daemon, the stream resumes with the recent events of the new daemon. Raise Unreachable if the first
+        If the connection is lost, reconnect and resume the stream. Raise Unreachable only if the first
         connection fails.
         """
         from vswitchctl.cli.reconnect import Reconnect

@@ -1,7 +1,6 @@
-"""Shell completion of object names, which are requested from the daemon.
+"""Shell completion for object names, which are fetched from the daemon's stored topologies.
 
-The names come from the stored topologies, so completion does not query Open vSwitch. If a request fails,
-completion suggests nothing.
+If the request fails, no names are suggested.
 """
 
 from __future__ import annotations
@@ -61,8 +60,8 @@ def completing(
 ) -> Completer:
     """Create a shell completion callback that suggests names fetched from the daemon.
 
-    The callback first calls `documents` to fetch a list of JSON objects. It then calls `names` on each object
-    to extract the suggestions.
+    The function `documents` fetches JSON objects, and the function `names` extracts the names from each
+    object.
     """
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:

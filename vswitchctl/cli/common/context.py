@@ -134,17 +134,16 @@ FREE_TEXT_SETTINGS: Final = frozenset(
     {"run_dir", "state_dir", "api_socket", "api_listen", "pki_dir", "api_cert", "api_key", "peer_listen"}
     | {"host", "ovs_remote", "ovs_rundir", "system_ovs_rundir", "libvirt_uris"}
 )
-"""The names of the settings that accept any string and therefore need no validation.
+"""The settings that accept any string and need no validation.
 
-If the user configures no other settings, the CLI can avoid the slow import of pydantic.
+The CLI skips the slow import of pydantic if only these settings are configured.
 """
 
 
 def _socket_without_validation(asked: Invocation) -> Path | None:
-    """Return the path of the local daemon's socket, avoiding the slow import of pydantic.
+    """Try to find the path of the local daemon's socket without the slow import of pydantic.
 
-    Return None if the command uses --json, --host, a remote daemon or a setting that must be validated. The
-    caller must then load the settings with pydantic.
+    Return None if the caller must load the full settings instead, for example for --host or a remote daemon.
     """
     from vswitchctl import config_file
 

@@ -40,10 +40,10 @@ def load_file(file: Path) -> Document:
 def plan_file(
     client: Client, file: Path, *, flows: bool = False, impact: bool = False
 ) -> tuple[TopologyDocument | YamlFile, PlanView]:
-    """Ask the daemon what a topology file would change. Return the topology and the planned changes.
+    """Send a topology file to the daemon, and return the topology and the planned changes.
 
-    A YAML file is sent unparsed, because the daemon has a cache that makes parsing faster. If the daemon is
-    unreachable or too old, the CLI parses the file itself and reports any errors in the file.
+    The daemon parses YAML files, because its cache makes it faster than the CLI. If the daemon is unreachable
+    or too old, the CLI parses the file.
     """
     if file.suffix.lower() in (".yaml", ".yml") and file.is_file() and file.stat().st_size <= MAX_YAML_BYTES:
         with suppress(OSError):

@@ -14,10 +14,9 @@ from vswitchctl.control_characters import escape_line
 
 
 class EscapingConsole(Console):
-    """A Rich console that escapes control characters in the text that it prints.
+    """A Rich console that escapes control characters while keeping table columns aligned.
 
-    Text is escaped before Rich measures it, so that table columns stay aligned. Rich's own colour and cursor
-    codes are not escaped. Newlines are escaped, so use `rich.console.Group` to print several lines.
+    Newlines are escaped too, so use `rich.console.Group` to print several lines.
     """
 
     def render_str(self, text: str, **options: Any) -> Text:

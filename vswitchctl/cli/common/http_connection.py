@@ -1,7 +1,7 @@
 """HTTP connections to the daemon, over its Unix socket or over TLS.
 
-This module uses the standard library, because importing httpx takes longer than most requests. It ignores
-the proxy variables of the environment and follows no redirects, so a token goes only to the given address.
+This module uses http.client, because httpx is slow to import. It ignores proxies and redirects, so that the
+API token is sent only to the daemon.
 """
 
 from __future__ import annotations
@@ -121,10 +121,9 @@ class Connections:
     def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, timeout: float
     ) -> Iterator[Response]:
-        """Send an HTTP request without retrying, and yield the response.
+        """Send an HTTP request once, and yield the response.
 
-        `timeout` applies to each socket operation, and not to the whole response. A failure raises
-        ConnectError, ConnectionError or TimeoutError.
+        `timeout` applies to each socket operation. Failures raise ConnectionError or TimeoutError.
         """
         with ExitStack() as cleanup:
             with _report_failures_as(ConnectError):
@@ -159,11 +158,10 @@ class Connections:
         return None
 
     def _check_framing(self, response: HTTPResponse) -> None:
-        """Raise ConnectionError if the connection was closed in the middle of the HTTP headers.
+        """Raise ConnectionError if the HTTP headers are truncated, which http.client does not detect.
 
-        Python's http.client does not detect this failure. The daemon always sends Content-Length or
-        Transfer-Encoding, so a reply with neither header was cut off. The exception is a remote reply that
-        has a body, because a reverse proxy may have removed the headers.
+        The daemon always sends Content-Length or Transfer-Encoding, so the lack of both indicates truncation.
+        A reverse proxy may strip these headers, so a remote reply is still accepted if it has a body.
         """
         if response.length is None and not response.chunked:
             with _report_failures_as(ConnectionError):

@@ -19,17 +19,16 @@ The request is repeated because the first attempt may arrive before the migratio
 
 @contextmanager
 def ended_by_interrupt(end: Callable[[], object]) -> Iterator[None]:
-    """Make Ctrl-C abort the running VM migration instead of exiting the command at once.
+    """Make Ctrl-C abort the running VM migration by calling `end`.
 
-    The first Ctrl-C calls `end`, which must ask the daemon to abort. A second Ctrl-C exits the command. An
-    aborted migration raises Aborted.
+    Raise Aborted once the migration has been aborted. A second Ctrl-C exits without waiting.
     """
     finished = threading.Event()
 
     def tell() -> None:
         while not finished.is_set():
-            # Aborting a migration can fail because the migration has already ended or the daemon is down.
-            # Ignore a failed abort request, because the main thread reports the outcome of the migration.
+            # The abort request fails if the migration has already ended or the daemon is down.
+            # Ignore errors here, because the main thread reports the outcome of the migration.
             with suppress(VswitchctlError):
                 end()
             finished.wait(ABORT_RETRY_INTERVAL)

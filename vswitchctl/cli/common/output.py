@@ -1,7 +1,7 @@
-"""Print results and errors as tables on a terminal, as plain text in a pipe, or as JSON.
+"""Print all CLI output, as tables, plain text or JSON.
 
-All CLI output goes through this module, which escapes control characters. Newlines are escaped too, so that a
-malicious object name cannot insert a fake line of output. Use `print_lines` to print several lines.
+Control characters and newlines are escaped, so that a malicious object name cannot fake a line of output. Use
+`print_lines` to print several lines.
 """
 
 from __future__ import annotations
@@ -75,10 +75,9 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
 
 
 def print_document(text: str, *, markup: bool = False) -> None:
-    """Print multi-line text, such as JSON, YAML or a help page, and keep its line breaks.
+    """Print multi-line text such as YAML, keeping line breaks but escaping unsafe characters.
 
-    Other control characters are escaped. For XML or Graphviz DOT, pass `markup=True` to get XML-style escapes
-    such as `&#13;`.
+    Pass `markup=True` for XML or Graphviz DOT, which need escapes such as `&#13;`.
     """
     escaped = escape_markup(text) if markup else escape_document(text)
     sys.stdout.write(escaped if escaped.endswith("\n") else escaped + "\n")
@@ -95,7 +94,7 @@ def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict
 
     try:
         text = to_json(value, indent=2).decode()
-    except PydanticSerializationError:  # Pydantic cannot encode non-UTF-8 file names, so use `json`.
+    except PydanticSerializationError:  # Fall back to `json` for file names that are not UTF-8.
         from json import dumps
 
         text = dumps(to_jsonable_python(value), indent=2, ensure_ascii=False)
@@ -128,10 +127,9 @@ def print_findings(findings: Iterable[object]) -> None:
 
 
 def report_error(error: VswitchctlError, *, json: bool) -> None:
-    """Print an error and its remedy on standard error.
+    """Print an error and its suggested fix on standard error.
 
-    For an invalid topology, each problem gets its own line. With --json, the function also prints the error
-    as JSON on standard output.
+    With --json, also print the error as JSON on standard output.
     """
     from vswitchctl.errors import InvalidTopology
 

@@ -31,10 +31,9 @@ def is_file(text: str) -> bool:
 
 
 def topology_name(client: Client, text: str, *, destroyed: bool = False) -> str:
-    """Return the topology name for a command-line argument that is either a name or a file path.
+    """Resolve a command-line argument, which is a topology name or a file path, to a topology name.
 
-    An existing topology takes precedence over a file of the same name. Raise NotFound if the file is missing
-    or has not been applied. Pass `destroyed=True` to also accept topologies that have been deleted.
+    Names take precedence over paths. Raise NotFound if the file is missing or has not been applied.
     """
     if not may_be_file(text):
         return text

@@ -1,6 +1,6 @@
-"""The base class of the API client: it sends and retries requests, parses replies and explains failures.
+"""The base class of the API client, which sends requests, retries them and parses the replies.
 
-Importing pydantic is slow, so it is imported on demand. A successful `vswitchctl apply` does not need it.
+Pydantic is slow to import, so it is imported only when needed.
 """
 
 from __future__ import annotations
@@ -39,10 +39,9 @@ RETRY_TIMEOUT: Final = 60.0
 """The maximum number of seconds to keep retrying after HTTP 429 (Too Many Requests)."""
 
 MIN_BYTES_PER_SECOND: Final = 50_000
-"""The lowest expected speed at which the daemon processes an upload, in bytes per second.
+"""Each upload gets one extra second of timeout per this many bytes.
 
-The request timeout grows with the upload size at this rate. For example, a 3 MB topology (10,000 endpoints)
-gets 60 extra seconds.
+For example, the daemon gets 60 extra seconds to process a 3 MB topology (10,000 endpoints).
 """
 
 EMPTY: Final[Mapping[str, Any]] = {}
@@ -58,19 +57,17 @@ class YamlFile(NamedTuple):
 
 
 class Transport:
-    """Sends HTTP requests to the daemon's REST API.
+    """Sends HTTP requests to the daemon's REST API, and turns error replies into exceptions.
 
-    An error reply is raised as an exception. If the daemon does not reply, Unreachable is raised. Query
-    parameters with the value None are omitted.
+    The methods raise Unreachable if the daemon does not reply.
     """
 
     def __init__(
         self, daemon: Path | Remote, host: str | None = None, missing: dict[str, str] | None = None
     ) -> None:
-        """Prepare to send requests to a local or remote daemon.
+        """Prepare to send requests to a daemon, which forwards them to `host` if that is given.
 
-        If `host` is given, the daemon forwards the requests to that host. If a `missing` dictionary is given,
-        the client stores an error message in it for each unreachable host.
+        The optional dictionary `missing` collects an error message for each unreachable host.
         """
         self._daemon = daemon
         self._missing = missing
@@ -135,8 +132,8 @@ class Transport:
     ) -> bytes:
         """Send an HTTP request, and return the body of the reply.
 
-        `query['expected']` may hold a topology version number. The daemon then rejects the request if the
-        topology has a different version, which protects against concurrent edits.
+        To guard against concurrent edits, set `query['expected']` to the version number that the topology
+        must have.
         """
         parameters = {name: value for name, value in query.items() if value is not None}
         headers = _precondition_headers(parameters.pop("expected", None))
@@ -188,10 +185,7 @@ class Transport:
             yield from filter(None, response.iter_lines())
 
     def _parse(self, content: bytes | str, kind: type[V]) -> V:
-        """Parse a JSON reply with the given pydantic model.
-
-        A streamed reply can end with an error report instead of data. In that case, raise the reported error.
-        """
+        """Parse a JSON reply with a pydantic model. If the reply reports an error, raise that error."""
         from pydantic import ValidationError
 
         try:
@@ -264,9 +258,9 @@ def _build_target(path: str, query: Mapping[str, Any]) -> str:
 
 
 def _precondition_headers(generation: int | None) -> dict[str, str]:
-    """Return the HTTP headers that make a write fail unless the topology has the expected version.
+    """Return the HTTP precondition headers that require the topology to be at version `generation`.
 
-    `generation` is the expected version number. The value 0 means that the topology must not exist yet.
+    Version 0 means that the topology must not exist yet.
     """
     if generation is None:
         return {}
@@ -276,7 +270,7 @@ def _precondition_headers(generation: int | None) -> dict[str, str]:
 def _retry_delay(response: Response, deadline: float) -> float | None:
     """Return the seconds to wait before retrying a rate-limited request, or None for no retry.
 
-    A retry is safe, because the daemon sends status 429 (RFC 6585 section 4) before it processes the request.
+    Retrying is safe, because status 429 (RFC 6585 section 4) means that the daemon did not run the request.
     """
     retry_after = response.headers.get("Retry-After", "")
     if response.status_code != HTTPStatus.TOO_MANY_REQUESTS or not retry_after.isdecimal():

@@ -28,10 +28,10 @@ class JsonObject(dict[str, Any]):
 
 
 def read_object(content: bytes | str, required_fields: Set[str]) -> JsonObject | None:
-    """Parse a JSON reply without pydantic. Return None if it is invalid or lacks a required field.
+    """Parse a JSON reply without pydantic. Return None if the reply is invalid or incomplete.
 
-    On None, the caller should fall back to pydantic, which supplies defaults for the fields that an older
-    daemon omits.
+    Older daemons omit some fields. The caller should parse their replies with pydantic, which fills in
+    defaults.
     """
     try:
         reply = json.loads(content, object_hook=JsonObject)

@@ -83,7 +83,7 @@ class Command(TyperCommand):
         except NotFound:
             if not may_mean_all:
                 raise
-        # No object is named "list", so treat a command such as `flows list` as plain `flows`.
+        # The argument "list" matched no object, so run the command again without that argument.
         ctx.params[selector] = None
         return super().invoke(ctx)
 

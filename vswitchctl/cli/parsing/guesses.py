@@ -1,7 +1,7 @@
-"""Handle commands that vswitchctl lacks but that users know from kubectl, Incus and Terraform.
+"""Handle commands that users know from kubectl, Incus and Terraform.
 
-A read-only command is translated: for example, `get vms` runs `show vms`. A command that would change
-something, such as `delete`, fails with an error that names the correct vswitchctl command.
+Read-only commands are translated, so `get vms` runs `show vms`. Other commands, such as `delete`, fail with a
+hint about the right command.
 """
 
 from __future__ import annotations
@@ -136,9 +136,7 @@ SUBCOMMAND_ADVICE: Final = {
 def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
     """Translate a command in another tool's style, such as `get vms`, into a vswitchctl command.
 
-    `arguments` is the command line without the program name. It is returned unchanged if it needs no
-    translation. Raise UserError with advice for a familiar command that cannot be translated, such as
-    `delete`.
+    For an unsupported command such as `delete`, raise UserError with a hint.
     """
     first, *rest = arguments
     if first in GROUPS:
@@ -202,7 +200,7 @@ def _count_names(arguments: list[str]) -> int:
 def _without_read_verb(command: str, arguments: list[str]) -> list[str]:
     """Remove a redundant verb from the arguments, so that `events list` becomes `events`.
 
-    Ambiguous commands stay unchanged. For example, `flows list` could refer to a bridge named "list".
+    `flows list` stays unchanged, because "list" could be the name of a bridge.
     """
     if not arguments or arguments[0] not in READ_VERBS or "--flush" in arguments:
         return arguments
