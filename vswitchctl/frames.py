@@ -1,8 +1,6 @@
-"""Build Ethernet frames and ICMP messages with the packet library of os-ken.
+"""Build Ethernet frames and ICMP messages with os-ken. All addresses are passed as bytes.
 
-Addresses are bytes. A MAC address has 6 bytes, and the length of an IP address selects the IP version.
-`pipeline/ip.py` parses received frames. Importing os-ken is slow, so a command imports this module only
-if the command sends packets.
+Import this module only when sending packets, because os-ken is slow to import.
 """
 
 from __future__ import annotations

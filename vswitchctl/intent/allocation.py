@@ -64,10 +64,9 @@ def _allocate_numbers(
 
 
 def allocate_tags(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
-    """Allocate a VLAN tag for each network.
+    """Allocate a VLAN tag for each network, or raise Conflict if all 4094 tags are in use.
 
-    A network that declares no tag keeps its current tag from `kept`, or gets the lowest free tag. The result
-    is deterministic. Raises Conflict if all 4094 tags are in use.
+    The order of preference is the declared tag, the current tag (`kept`), and the lowest free tag.
     """
 
     def spent(name: str) -> Conflict:
@@ -92,13 +91,10 @@ def allocate_zones(
 ) -> dict[str, int]:
     """Allocate a conntrack zone for each interface with ACLs and for each router with NAT.
 
-    `kept` holds the current zones, which are preserved if possible. Zones that were just freed are used last,
-    because they still contain old connections.
+    Keep the current zones (`kept`) if possible. Avoid the zones of other topologies (`taken`), because a host
+    has only one conntrack table. Use newly freed zones last, because they still hold old connections.
 
-    `taken` lists the (host, zone) pairs of other topologies, with hosts named as in `placement()`. These
-    zones are avoided, because all datapaths of a host share one conntrack table.
-
-    The result is deterministic. Raises Conflict if all 65535 zones of a host are in use.
+    Raise Conflict if all 65535 zones of a host are in use.
     """
     users_by_host = defaultdict[str, list[str]](list)
     for user, host in _zone_users(topology):
@@ -126,8 +122,7 @@ def allocate_zones(
 def _zone_users(topology: Topology) -> Iterable[tuple[str, str]]:
     """Yield (name, host) for each interface or router that needs a conntrack zone.
 
-    NAT routers and VMs that can migrate need the same zone on every host. For them, `host` is the wildcard
-    EVERYWHERE.
+    The host is EVERYWHERE for NAT routers and migratable VMs, which need the same zone on all hosts.
     """
     places = placement(topology)
     for end, interface in topology.endpoints().items():
@@ -159,12 +154,10 @@ def _allocate_host_zones(
 
 
 def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection[int]) -> dict[str, int]:
-    """Allocate a VNI for each network, if the topology has a `hosts` section.
+    """Allocate a VNI for each network of a multi-host topology, or raise Conflict if none is free.
 
-    A network gets the VNI that it declares, or else its current VNI (`kept`), or else the lowest free VNI.
-    The VNIs of other topologies (`taken`) are avoided, because topologies may share a datapath.
-
-    The result is deterministic. Raises Conflict if all 16,777,215 VNIs are in use.
+    Declared and current VNIs are preferred. The VNIs of other topologies (`taken`) are avoided, because
+    topologies may share a datapath.
     """
     if not topology.hosts:
         return {}
@@ -179,9 +172,8 @@ def allocate_vnis(topology: Topology, kept: Mapping[str, int], taken: Collection
 def allocate_meters(topology: Topology, kept: Mapping[str, int]) -> dict[str, int]:
     """Allocate a meter number for each interface and uplink that has rate limits.
 
-    The current numbers in `kept` are preserved, so adding or removing an endpoint does not affect other
-    meters. A new meter gets the lowest free number. The result is deterministic. Raises Conflict if no number
-    is free.
+    Existing meters keep their numbers, and new meters get the lowest free numbers. Raise Conflict if no
+    number is free.
     """
 
     def spent(end: str) -> Conflict:
@@ -203,8 +195,7 @@ def allocate_rules(topology: Topology, stored: Stored | None) -> dict[str, tuple
 class ResourceClaim(NamedTuple):
     """A resource that a topology reserves on a host, such as a device name.
 
-    `host` is a host name or one of two constants. HOME means the topology's default host, and EVERYWHERE
-    means all hosts.
+    `host` is a host name, HOME (the topology's default host) or EVERYWHERE (all hosts).
     """
 
     host: str
@@ -213,10 +204,9 @@ class ResourceClaim(NamedTuple):
 
 
 def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
-    """Return the (host, conntrack zone) pairs that other topologies use.
+    """Return the (host, conntrack zone) pairs of all topologies except the topology named `but`.
 
-    `but` names the topology to leave out. `home` names its default host, which appears in the result as the
-    placeholder HOME.
+    In the result, the constant HOME replaces the host name `home`.
     """
     zones = set()
     for stored in intent.values():
@@ -232,9 +222,7 @@ def claims(
 ) -> Iterable[ResourceClaim]:
     """Yield all resources that a topology reserves for its exclusive use.
 
-    Resources have names such as 'dev:NAME', 'netns:NAME', 'vif:DOMAIN/MAC', 'zone:N' and 'vni:N'. A remote
-    bridge reserves 'openflow:ENDPOINT', and a libvirt network reserves 'libvirt:NAME'. A tunnel reserves
-    'vxlan:PORT' or 'geneve:PORT', because only one bridge of a host can use that UDP port.
+    Examples are devices ('dev:NAME'), conntrack zones ('zone:N') and tunnel UDP ports ('vxlan:PORT').
     """
     places = placement(topology)
     for name, node in topology.nodes.items():

@@ -1,9 +1,7 @@
 """Build the database rows of a changed topology, and allocate its VLAN tags, zones and meters.
 
-`edit_rows` handles small changes, such as an edit to one VM. It is fast because it builds only the affected
-rows. `rebuild_rows` handles all other changes by building every row.
-
-In both cases, only the changed rows are written to the database.
+`edit_rows` is the fast path for small changes, such as an edit to one VM. `rebuild_rows` handles all other
+changes.
 """
 
 from __future__ import annotations
@@ -68,10 +66,8 @@ def rebuild_rows(
 ) -> tuple[Part, Stored]:
     """Build all database rows of a topology, and allocate its VLAN tags, zones, VNIs and meters.
 
-    `host` becomes the default host of a new topology. `others` lists the resources that other topologies use.
-
-    Return the rows and a matching `Stored` object, whose version number is not set yet. Raises Conflict and
-    InvalidTopology.
+    Return the rows and the `Stored` topology, whose version number the caller must set. Raise Conflict or
+    InvalidTopology if the topology cannot be stored.
     """
     home = (old_rows.columns["home"] if old_rows is not None else "") or host
     check_claims(topology, home, others)
@@ -121,13 +117,10 @@ def edit_rows(
     sources: Mapping[str, str],
     read_claims: Callable[[], Claims],
 ) -> tuple[Part, Stored]:
-    """Apply a small topology change by rebuilding only the affected database rows.
+    """Rebuild only the database rows that a small topology change affects.
 
-    Call this function only if `can_edit_rows` returns true. `topology` and `sources` must already include the
-    change.
-
-    Return all rows and a matching `Stored` object. That object's version number and source locations are not
-    updated yet. Raises Conflict and InvalidTopology.
+    Check `can_edit_rows` first, and pass the new versions of `topology` and `sources`. The caller must update
+    the version number and source locations in the result.
     """
     rows = replace(old_rows, parts=dict(old_rows.parts))
     after = replace(before, topology=topology, places=allocate_rules(topology, before))
@@ -288,8 +281,7 @@ def _with_claims(rows: Part, old: Iterable[ResourceClaim], new: Iterable[Resourc
 def _claim_key(rows: Mapping[Key, Part], host: str, resource: str) -> Key | None:
     """Return the key of the database row that reserves `resource` on `host`, or None.
 
-    Several hosts can reserve a resource of the same name, so the keys are numbered: (resource, 0), (resource,
-    1) and so on.
+    A key is (resource, index), because several hosts can each have a resource of the same name.
     """
     keys = takewhile(rows.__contains__, ((resource, number) for number in count()))
     return next((key for key in keys if rows[key].columns["host"] == host), None)

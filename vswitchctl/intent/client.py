@@ -68,10 +68,9 @@ class IntentClient:
         self._wake_times: list[float] = []
 
     def _read_again_after(self, seconds: float) -> None:
-        """Start a timer that rereads the topologies and calls `on_change` after `seconds`.
+        """Schedule a reload of the topologies. The caller must hold the connection's lock.
 
-        The timer is used when a host takes over a VM from a failed host, because the takeover becomes valid
-        only after a delay. The caller must hold the connection's lock.
+        The reload is needed because taking over a VM from a failed host takes effect only after a delay.
         """
         self._wake_times.append(time.monotonic() + seconds)
         if self._timer is None:

@@ -24,9 +24,9 @@ class Codec:
     encode: Callable[[Any], Any]
     decode: Callable[[Any], Any]
     nested_keys: tuple[str, ...] = ()
-    """The fields that this codec stores, if the value is an object (for a bond, 'mode' and 'lacp').
+    """The fields of a nested object that this codec stores, such as a bond's 'mode' and 'lacp'.
 
-    The object's other fields go into the database column `extra_keys`.
+    All other fields are stored in the database column `extra_keys`.
     """
 
 
@@ -50,10 +50,9 @@ LIST = Codec(
 )
 """OVSDB has sets but no lists (RFC 7047 section 3.1), so a list is stored as a map from index to item."""
 CHOSEN = Codec(lambda value: LIST.encode(value or ()), lambda column: LIST.decode(column) or None)
-"""The codec for the IP addresses that vswitchctl assigned to an interface automatically.
+"""The codec for the automatically assigned IP addresses of an interface.
 
-An empty column decodes to None. The column is empty if the user chose all addresses, or if the row is older
-than database schema 1.22.
+An empty column, as in rows from before schema 1.22, decodes to None.
 """
 MAP = Codec(dict, dict)
 TEXT = Codec(str, lambda column: column)
@@ -87,8 +86,7 @@ DEVICES = Codec(
 )
 """The codec that stores a list of device names as one space-separated string.
 
-This is safe because device names contain no spaces. It is also compatible with older releases, which stored a
-single name.
+The format is compatible with older releases, which stored a single name.
 """
 OPTIONAL_DEVICES = Codec(
     lambda value: [] if value is None else [DEVICES.encode(value)],
@@ -105,10 +103,9 @@ UNLESS_FALSE = optional_with_default(True)
 UNLESS_TRUE = optional_with_default(False)
 LEARNED = optional_with_default(LEARN_LIMIT)
 UPLINK_LAN = Codec(lambda value: [value or ""], lambda column: (column[0] or None) if column else SEPARATE)
-"""The codec for the name of the physical LAN to which an uplink is connected.
+"""The codec for the name of an uplink's physical LAN.
 
-The column is empty in rows older than database schema 1.21, when uplinks could not share a LAN. An empty
-column decodes to SEPARATE, which gives the uplink its own LAN.
+Uplinks could not share a LAN before schema 1.21, so older rows decode to SEPARATE (an unshared LAN).
 """
 
 

@@ -1,7 +1,6 @@
 """Refuse a write if another client has changed the topology since the caller read it.
 
-Each database command compares the topology's generation (version number) inside its transaction. The
-transaction and the comparison are repeated if another client commits first.
+The version check runs inside the transaction, and runs again on every retry.
 """
 
 from __future__ import annotations

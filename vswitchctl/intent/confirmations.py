@@ -1,7 +1,7 @@
 """Track the topology changes that are rolled back unless the user confirms them in time.
 
-Each unconfirmed change has one row in the database table Confirmation. The row is inserted in the same
-transaction as the change. The row is deleted in the transaction that confirms or rolls back the change.
+Each pending change has a row in the table Confirmation. The transactions that apply, confirm or roll back the
+change also insert or delete that row.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from vswitchctl.model.state.intent import Unconfirmed
 
 
 class ConfirmCommand(IntentCommand):
-    """Confirms the latest change to a topology, so that the change is not rolled back automatically.
+    """A database command that confirms a topology change, which cancels its automatic rollback.
 
-    The result describes the change that was waiting. Raises NotFound if no confirmation is pending.
+    The command returns the confirmed change, or raises NotFound if no change is pending.
     """
 
     def __init__(self, replica: Replica, name: str) -> None:
@@ -48,10 +48,9 @@ def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:
 
 
 def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed | None:
-    """Return the pending confirmation for a generation (version) of a topology, or None.
+    """Return the pending confirmation for the given version of a topology, or None.
 
-    Confirmation rows for earlier generations are stale and are ignored. Older releases of vswitchctl leave
-    stale rows behind when they write a topology.
+    The version must match, because older releases of vswitchctl leave stale confirmation rows behind.
     """
     return next((pending for pending in unconfirmed(tables) if pending[:2] == (topology, generation)), None)
 
@@ -87,14 +86,13 @@ def require_unconfirmed(waiting: Unconfirmed | None, topology: str) -> None:
 def start_confirmation_operations(
     waiting: Unconfirmed | None, fresh: Unconfirmed, seconds: int
 ) -> list[Operation]:
-    """Return the OVSDB operations that give the user `seconds` to confirm a topology change.
+    """Return the OVSDB operations that start the rollback timer for a topology change.
 
-    After that time, the topology is rolled back to its last confirmed version. `fresh` is the new change.
-    `waiting` is an earlier unconfirmed change, if any, which then shares the new deadline.
+    If an earlier change (`waiting`) is still unconfirmed, the new timer covers both changes.
     """
     back = fresh.back if waiting is None else waiting.back
     if back and fresh.generation - back >= MAX_GENERATIONS:
-        refuse_unconfirmed(waiting)  # Refuse, or the rollback target would drop out of the history.
+        refuse_unconfirmed(waiting)  # The history is too short to roll back one more change.
     row = {
         "topology": fresh.topology, "generation": fresh.generation, "back": back, "host": fresh.host,
         "until": int((time.time() + seconds) * 1000),

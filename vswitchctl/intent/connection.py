@@ -146,10 +146,10 @@ class IntentIdl(ReplicaIdl):
 
     @property
     def followed(self) -> str:
-        """Return an identifier of the replicated database.
+        """Return the ID of the replicated database.
 
-        The identifier is the cluster's UUID. A relay reports no UUID, so its address is used instead. A local
-        standalone database has the identifier ''.
+        The ID is the UUID for a cluster, the address for an OVSDB relay, and '' for a local standalone
+        database.
         """
         if self._cluster:
             return str(next(iter(self._cluster)))
@@ -198,8 +198,7 @@ class IntentConnection(Client):
     def execute(self, command: IntentCommand) -> Any:
         """Run a command as one transaction, and return the command's result.
 
-        The timeout grows with the number of objects that the command writes or deletes. Raises Unreachable,
-        Conflict, ApplyError and the command's own errors.
+        Larger commands get a longer timeout. A failed transaction raises Unreachable, Conflict or ApplyError.
         """
         started, done = time.monotonic(), False
         try:
@@ -307,8 +306,7 @@ class IntentConnection(Client):
     def refusal(self, txn: Any) -> VswitchctlError:
         """Convert a failed database transaction into an exception.
 
-        If the failure is temporary, return the exception so that the caller can retry. If the failure is
-        permanent, raise the exception (Forbidden, ApplyError or InternalError).
+        Temporary errors are returned, so that the caller can retry. Permanent errors are raised.
         """
         if txn.commit() != txn.ERROR:
             return ApplyError("another client changed the intent database at the same time", "try again")

@@ -11,11 +11,10 @@ from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
 class IntentDatabase(TopologyStore, ReportStore):
-    """A thread-safe client for the topologies, host reports and API tokens in the OVSDB database.
+    """A thread-safe OVSDB client for the topologies, host reports and API tokens.
 
-    The client replicates the database into memory, and connects and reconnects in the background. While the
-    client is disconnected, reads use the replica. Writes wait up to `timeout` seconds and then raise
-    Unreachable.
+    The client reconnects automatically. During an outage, reads use an in-memory replica, and writes raise
+    Unreachable after `timeout` seconds.
     """
 
     def tokens(self) -> Tokens:

@@ -35,8 +35,8 @@ from vswitchctl.model.views.api_requests import ACTING
 class DeleteTopologyCommand(IntentCommand):
     """A database command that deletes a topology and returns its last version number.
 
-    The command deletes only the Topology row, and ovsdb-server garbage-collects the child rows. The change
-    history keeps a copy of the topology. Raises NotFound and Conflict.
+    Deleting the Topology row is enough, because ovsdb-server garbage-collects the child rows. The topology's
+    history is kept.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class DeleteTopologyCommand(IntentCommand):
             self._replica.past(self._name),
         )
         if part is None and self._tried:
-            return  # This is a retry after a lost reply, and the topology is already deleted.
+            return  # An earlier attempt deleted the topology, but the database's reply was lost.
         if part is None:
             raise unknown_topology(self._name)
         generation = part.columns["generation"]

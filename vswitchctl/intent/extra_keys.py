@@ -1,7 +1,6 @@
-"""Store topology settings that have no database column as JSON in the column `extra_keys`.
+"""Use the JSON column `extra_keys` to store topology settings that lack their own column.
 
-A new setting in the topology file therefore needs no change to the database schema. The column is an empty
-string if all these settings have their default values.
+New settings can therefore be added without changing the database schema.
 """
 
 from __future__ import annotations
@@ -46,10 +45,9 @@ def encode_extra_keys(table: Table, entity: BaseModel) -> str:
 
 
 def merge_extra_keys(text: str, attributes: dict[str, Any]) -> None:
-    """Decode the JSON text of the column `extra_keys`, and add its settings to `attributes`.
+    """Add the settings from the JSON column `extra_keys` to `attributes`, without validating them.
 
-    Unknown settings are not dropped, so that validation can reject them later. Raises ValueError if the text
-    is not a JSON object.
+    Raise ValueError if the text is not a JSON object.
     """
     values = json.loads(text)
     if not isinstance(values, dict):

@@ -1,8 +1,7 @@
 """Load a full replica of the topology database on demand, and close the replica when it is idle.
 
-A daemon normally needs only its own host's topologies. Replicating the topologies of a thousand hosts would
-cost memory and slow down every change. The full replica is needed to list all topologies. Writes also need
-the full replica, because device names, VNIs and conntrack zones must not collide across topologies.
+To save memory and time, a daemon normally replicates only its own host's topologies. It needs the full
+replica to list all topologies, and to check writes for conflicts such as duplicate VNIs.
 """
 
 from __future__ import annotations
@@ -42,8 +41,7 @@ class FullReplica:
     ) -> None:
         """Create the proxy without loading the full database yet.
 
-        `own` is the daemon's partial replica, which holds only this host's topologies. A write through the
-        proxy returns only after `own` has received the change.
+        `own` is the replica of this host's topologies. Each write waits until it is visible in that replica.
         """
         self._own = own
         self._connect = connect
@@ -101,8 +99,7 @@ class FullReplica:
     def hosts(self) -> Mapping[str, StoredHost]:
         with self._known() as database:
             hosts = dict(database.hosts())
-        # For this host, report the ID of the database from which it reads its own configuration.
-        # Do not use the full replica's database ID, which may come from a different server.
+        # Take this host's database ID from its own replica, as the full replica may use another server.
         if self._own.host in hosts:
             hosts[self._own.host] = replace(hosts[self._own.host], database=self._own.followed)
         return hosts
@@ -165,6 +162,5 @@ class FullReplica:
 Database = IntentDatabase | FullReplica
 """The type of a database client that can access every topology.
 
-A standalone host already replicates all topologies, so it uses a plain `IntentDatabase` and needs no
-`FullReplica`.
+On a standalone host, a plain `IntentDatabase` already holds every topology.
 """

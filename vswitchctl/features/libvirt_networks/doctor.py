@@ -17,10 +17,7 @@ _finding = partial(FindingView, area="libvirt", level="warning")
 
 
 def member_findings(intent: Intent, host: str, domains: ObservedDomains) -> Iterator[FindingView]:
-    """Yield `doctor` warnings about the libvirt networks of this host and the NICs that join them.
-
-    `domains` is the state that was read from libvirt. A separate check reports an unreachable libvirt.
-    """
+    """Yield `vswitchctl doctor` warnings about this host's libvirt networks and their VM NICs."""
     wanted = list_desired_libvirt_networks(host, *intent.values())
     uris = {item.uri for item in domains.networks} | {item.uri for item in domains.domains}
     _, remarks = network_states(wanted, uris, domains, intent.values())

@@ -1,7 +1,6 @@
 """Check that each libvirt network still has free IP addresses for new VMs.
 
-Other networks need no check, because the topology file lists all of their endpoints. A shortage of addresses
-there is detected when the file is applied.
+Other networks have a fixed set of endpoints, so their addresses are checked when the topology is applied.
 """
 
 from __future__ import annotations

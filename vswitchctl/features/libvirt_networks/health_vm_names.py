@@ -1,7 +1,6 @@
-"""Check that each VM reference in a topology (`NETWORK/DOMAIN`) matches exactly one libvirt VM.
+"""Check that each VM name in a topology (`NETWORK/DOMAIN`) matches exactly one libvirt VM.
 
-Every host has the data to check all references. To avoid duplicate reports, each result is reported by only
-one host.
+Only one host reports each result, to avoid duplicates.
 """
 
 from __future__ import annotations
@@ -29,10 +28,10 @@ class NameObserver:
 
 
 def judge_names(stored: Stored, host: str) -> Iterator[HealthView]:
-    """Yield health results that say whether each `NETWORK/DOMAIN` name matches exactly one VM.
+    """Yield health results that say whether each VM name in a topology matches exactly one VM.
 
-    To avoid duplicates, only one host reports each result. A name conflict between two VMs is reported by the
-    host of the newer VM, because the other host may be down.
+    If two VMs share a name, only the newer VM's host reports the conflict, because the older VM's host may be
+    down.
     """
     topology = stored.topology.name
     for reference in vm_references(stored.declared, stored.members):

@@ -41,10 +41,10 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 SETTLED = scaled(60.0)
-"""The grace period after a VM has moved to another host, in seconds.
+"""The grace period for handing a VM's NIC records over to its new host, in seconds.
 
-During this period, the old host keeps the VM's NICs in the database while the new host registers them. After
-this period, the new host assumes that the old host is dead if it does not reply.
+The old host keeps its records during this period. If the old host is unreachable afterwards, it is assumed to
+be dead.
 """
 
 RETRY_INTERVAL = 10.0
@@ -58,8 +58,8 @@ REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libv
 class Membership(Watcher):
     """Keeps libvirt's networks up to date, and records the attached VM NICs in the cluster database.
 
-    `wake` and `close` are thread-safe. `answers(host)` returns whether that host's daemon is reachable, and
-    may block for several seconds.
+    `wake` and `close` are thread-safe. The callback `answers` tests whether a host is reachable, and may
+    block for seconds.
     """
 
     host: str
@@ -152,11 +152,10 @@ class Membership(Watcher):
     def _report(self) -> float | None:
         """Record in the cluster database which local VM NICs are attached to libvirt networks.
 
-        A VM that has moved to another host may still be defined here in the shut-off state. This host deletes
-        its records of that VM, so that the new host can connect the NICs. After a migration, the deletion
-        waits for a grace period, so that the new host can register the NICs first.
+        Delete the records of VMs that have moved away, so that their new host can connect them. After a
+        migration, first give the new host a grace period to add its own records.
 
-        Return the seconds until the next run, or None if no grace period is running.
+        Return the seconds until the next run, or None.
         """
         domains, intent = self._domains(), self.store.read()
         _, arrivals = self.store.guests_on_their_way()
@@ -208,8 +207,8 @@ class Membership(Watcher):
         nics += [member.nic for member in departed if self._should_keep_report(member, domains, remote_nics)]
         self._log_refused_claims(intent)
         self._left = {key: since for key, since in self._left.items() if key in self._asked}
-        # If this host is removed from the cluster, the database forgets the NICs of its VMs.
-        # Keep a copy of the NIC records in memory, so that the VMs cannot lose their IP addresses.
+        # Removing a host from the cluster deletes its NIC records from the database.
+        # Cache the NIC records, so that the VMs keep their IP addresses if this host is removed.
         self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
@@ -256,10 +255,10 @@ class Membership(Watcher):
                 self.record_event(NewEvent(kind, message, *owner))
 
     def _log_refused_claims(self, intent: Intent) -> None:
-        """Log a warning and record an event for each newly rejected registration of a VM NIC.
+        """Log a warning and record an event for each newly rejected VM NIC.
 
-        A rejection may be temporary while a VM moves between hosts. In that case, report it only if it
-        outlasts the grace period.
+        Temporary rejections are normal while a VM moves between hosts, so they are reported only after a
+        grace period.
         """
         claims = {(name, claim) for name, stored in intent.items() for claim in stored.refused_claims}
         self._told_claims &= claims
@@ -284,9 +283,9 @@ class Membership(Watcher):
         return not self._has_grace_period_elapsed(key)
 
     def _has_grace_period_elapsed(self, key: tuple[str, str]) -> bool:
-        """Return whether the grace period for `key` has elapsed. The first call starts the timer.
+        """Start the grace period timer for `key` if necessary, and return whether it has expired.
 
-        Each run of `_report` must call this method again for `key`, or the timer is cancelled.
+        The method `_report` cancels any timer that was not checked during its run.
         """
         self._asked.add(key)
         return time.monotonic() - self._left.setdefault(key, time.monotonic()) >= SETTLED

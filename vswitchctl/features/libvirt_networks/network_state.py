@@ -74,10 +74,9 @@ def find_network_users(network: LibvirtNetwork, domains: ObservedDomains) -> lis
 def joining_nics(
     wanted: Mapping[Owner, ManagedLibvirtNetwork], domains: ObservedDomains, topologies: Iterable[Topology]
 ) -> Iterator[JoiningNic]:
-    """Yield the local VM NICs that are attached to one of vswitchctl's libvirt networks.
+    """Yield the local VM NICs that use vswitchctl's libvirt networks but are in no topology file.
 
-    Skip the NICs that are already declared in a topology file. To make this check work, `topologies` must
-    contain every topology exactly as written in its file.
+    `topologies` must contain all topologies exactly as their files declare them.
     """
     documents = {topology.name: topology for topology in topologies}
     owner_by_name = {network.name: owner for owner, network in wanted.items()}
@@ -112,13 +111,10 @@ def joining_nics(
 def _declared_nics_and_macs(
     documents: Iterable[Topology],
 ) -> tuple[set[tuple[str, str]], dict[str, set[tuple[str, str]]]]:
-    """Return the VM NICs and the MAC addresses that the topology files declare.
+    """Return the VM NICs in the topology files, and the owners of each declared MAC address.
 
-    The NICs are a set of (libvirt domain, MAC address) pairs. The MAC addresses have the form {MAC address:
-    {(topology, tenant), ...}}.
-
-    Automatically generated MAC addresses are omitted. They cannot cause a conflict, because vswitchctl and
-    libvirt use different prefixes (see `model/document/derived_macs.py`).
+    Addresses that vswitchctl generates are omitted, because they cannot collide with libvirt's addresses (see
+    `model/document/derived_macs.py`).
     """
     nics, macs = set[tuple[str, str]](), dict[str, set[tuple[str, str]]]()
     for topology in documents:
@@ -141,12 +137,10 @@ def network_states(
     stored: Iterable[Stored],
     refused: Mapping[tuple[str, str], str] = NONE_REFUSED,
 ) -> tuple[dict[Owner, str], dict[Owner, Remark]]:
-    """Return status messages for the libvirt networks and NICs that are not ready.
+    """Explain why libvirt networks or their NICs are not ready.
 
-    The result is (pending, problems). `pending` covers the networks that still have to be defined or updated
-    in libvirt. `problems` covers errors such as name conflicts.
-
-    The argument `refused` holds libvirt's error messages, keyed by (libvirt URI, network name).
+    Return two dictionaries of messages: one for pending network updates, and one for errors such as name
+    conflicts.
     """
     pending, problems = dict[Owner, str](), dict[Owner, str]()
     for entry in stored:

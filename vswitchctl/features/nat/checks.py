@@ -262,10 +262,9 @@ def _check_address_range(
 
 
 def check_outside_endpoints(subject: Subject) -> Iterator[Issue]:
-    """Warn about endpoints in a NAT router's outside network that cannot reach its inside networks.
+    """Warn if an endpoint in a router's outside network is on a host that cannot perform NAT.
 
-    NAT runs only on hosts with an uplink to the outside network, so the warning applies to endpoints on any
-    other host.
+    NAT needs an uplink to the outside network. Without NAT, the endpoint cannot reach the inside networks.
     """
     shared = group_routers_by_outside_network(subject.topology)
     if not shared or not subject.topology.hosts:

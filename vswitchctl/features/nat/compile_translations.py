@@ -205,11 +205,10 @@ def _compile_router(
 def _inside_prefixes(
     topology: Topology, router: Router, outer_prefixes: Iterable[Prefix]
 ) -> tuple[Prefix, ...]:
-    """Return the IPv4 prefixes that are on the inside of a NAT router.
+    """Return the IPv4 prefixes that a NAT router reaches through its inside networks.
 
-    The subnets of the router's networks are inside. The destination of a static route is inside if the next
-    hop is inside. If prefixes overlap, the longest prefix wins. Default routes are ignored, because they
-    match both inside and outside addresses.
+    Both connected subnets and static routes count, and the longest prefix wins. Default routes are ignored,
+    because they also cover outside addresses.
     """
     outer_network = topology.networks[router.outside or ""]
     routes = [(route.to, is_routed(outer_network, route.via)) for route in router.routes]
@@ -234,10 +233,9 @@ def _inside_prefixes(
 
 
 def _split_at_gateways(addresses: Range, gateways: Collection[int]) -> Iterator[Range]:
-    """Split an IP address range so that each gateway address becomes a range of its own.
+    """Split an IP address range at the gateway addresses, which need their own routing flows.
 
-    For example, a gateway at .5 splits .1-.9 into .1-.4, .5 and .6-.9. Gateway addresses are separated
-    because they have their own routing flows.
+    For example, a gateway at .5 splits the range .1-.9 into .1-.4, .5 and .6-.9.
     """
     first = addresses.first
     for gateway in sorted(address for address in gateways if address in addresses):

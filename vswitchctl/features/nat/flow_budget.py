@@ -16,10 +16,9 @@ MAX_FORWARD_FLOWS = 30_000
 """Maximum number of flows that all port forwards of one topology may need on one host."""
 
 MIN_SHARES = 16
-"""The minimum number of buckets used to balance a port forward across several targets.
+"""The minimum number of load-balancing buckets for a port forward with several targets.
 
-Connections are assigned to buckets by source port. The value must match `openflow_apps/nat/app.py`, and a
-unit test checks that it does.
+The value must match `openflow_apps/nat/app.py`.
 """
 
 

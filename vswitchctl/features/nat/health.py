@@ -1,8 +1,7 @@
-"""Monitor whether the source NAT of each router can accept new connections.
+"""Detect NAT routers that have a full conntrack zone or have run out of NAT ports.
 
-New connections fail if the router's conntrack zone is full or if no NAT port is free. A full zone is detected
-on any datapath. A lack of ports is detected from drop counters, which work only on the userspace datapath
-(`openflow_apps/nat/app.py`).
+Port exhaustion is detected only on the userspace datapath, which counts the resulting drops (see
+`openflow_apps/nat/app.py`).
 """
 
 from __future__ import annotations
@@ -33,17 +32,16 @@ from vswitchctl.time_scale import scaled
 RETRY_INTERVAL: Final = scaled(6.0)
 """A dropped connection counts as recent for this many seconds.
 
-The period covers typical client retries. A DNS resolver retries after 5 s (resolv.conf(5)). TCP first retries
-after 1, 2 and 4 s (RFC 6298).
+Most clients retry within this time: DNS after 5 s (resolv.conf(5)), and TCP after 1, 2 and 4 s (RFC 6298).
 """
 
 MIN_CONNECTIONS: Final = 256
 """A router with fewer connections than this cannot have run out of NAT ports."""
 
 REMAINING_SHARE: Final = 0.9
-"""The fraction of its peak connection count below which an exhausted NAT pool counts as recovered.
+"""An exhausted NAT pool has recovered when its connections fall below this fraction of the peak.
 
-The absence of new drops is not enough to show recovery, because clients may only be waiting to retry.
+A pause in packet drops does not prove recovery, because clients back off between retries.
 """
 
 
@@ -64,10 +62,9 @@ class NatJudge:
 
     def __init__(self) -> None:
         self._peaks: dict[Owner, int] = {}
-        """The peak connection count of each overloaded NAT router, used to detect when the load falls.
+        """The peak connection count of each overloaded NAT router, used to detect its recovery.
 
-        The value is 0 for a router that has reached its connection limit, because the load is then compared
-        with that limit.
+        The value 0 means that the router's connection limit is used instead of a peak.
         """
 
     def view(self, router: ExhaustedRouter, usage: NatUsage, host: str) -> HealthView:
@@ -103,8 +100,7 @@ class NatJudge:
     def _drops_continue(self, owner: Owner, usage: NatUsage, at_limit: bool) -> bool:
         """Return whether the router is probably still dropping new NAT connections.
 
-        The result is true after a recent drop. It stays true while the connection count is near its peak,
-        because clients may only be waiting to retry.
+        Drops pause while clients back off, so a connection count near its peak also counts as evidence.
         """
         if usage.drop_age is None:
             self._peaks.pop(owner, None)

@@ -22,8 +22,8 @@ class Candidate(NamedTuple):
 class SharedRouter(NamedTuple):
     """A NAT router that can fail over between hosts.
 
-    `order` lists the hosts by priority, and the first live host performs NAT. The floating IPs in `floating`
-    are an exception: each is translated on the host where its target endpoint runs.
+    The first live host in `order` performs NAT. However, each floating IP is translated on the host of its
+    target endpoint.
     """
 
     name: str
@@ -53,10 +53,10 @@ def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
 
 
 def find_source_host(order: Sequence[Candidate], host: str, heard: Collection[int], *, taken: bool) -> str:
-    """Return the host from which `host` should copy NAT connections, or '' if no copy is needed.
+    """Return the host from which `host` should copy NAT connections, or '' if there is none.
 
-    Normally, only the first standby host copies connections, and it copies them from the active host. If
-    `taken` is true, `host` has just become active and copies from the host that it replaces.
+    The first standby host copies from the active host. During a takeover (`taken`), the new active host
+    copies from the previous active host.
     """
     position = next((number for number, candidate in enumerate(order) if candidate.host == host), None)
     if position is None:

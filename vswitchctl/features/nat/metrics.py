@@ -24,8 +24,8 @@ from vswitchctl.pipeline.tables import NAT_FRAGMENTS, NAT_IN, NAT_OUT, NAT_OUT_D
 NAT_TABLES = frozenset({NAT_OUT.id, NAT_IN.id, NAT_FRAGMENTS.id, NAT_OUT_DONE.id})
 """The OpenFlow tables whose counters provide the NAT metrics.
 
-NAT_OUT_DONE counts the packets that are dropped because no NAT port is free. As a side effect of including
-that table, the first packet of an outbound FTP or TFTP connection is counted twice.
+NAT_OUT_DONE is included for its drop counters. As a side effect, the first packet of an outbound FTP or TFTP
+connection is counted twice.
 """
 
 DROPPED = "dropped"

@@ -1,7 +1,7 @@
-"""Find the connections whose NAT translation no longer matches the topology.
+"""Find the connections that still use an outdated NAT rule.
 
-Conntrack keeps the original translation of a connection as long as packets arrive. An old connection could
-therefore use an address that now belongs to another tenant, or a port that is no longer forwarded.
+Conntrack never updates the translation of an open connection. A connection could therefore keep using an
+address that now belongs to another tenant.
 """
 
 from __future__ import annotations

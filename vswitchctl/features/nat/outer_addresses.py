@@ -1,7 +1,6 @@
 """Find the outside addresses of NAT routers, and the uplinks on which to announce them.
 
-The daemon announces an address whenever the address is reassigned or its uplinks change. New addresses are
-announced too, because another device on the LAN may have used them before.
+Even new addresses are announced, because neighbours may have cached the MAC address of a previous owner.
 """
 
 from __future__ import annotations

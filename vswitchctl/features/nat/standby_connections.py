@@ -1,8 +1,7 @@
-"""Copy the connections of source NAT and port forwards to the standby host, so that they survive a failover.
+"""Copy NAT connections between gateway hosts, so that the connections survive a failover.
 
-On a physical LAN, only the active gateway host uses the NAT pools of the routers. The first standby host
-copies the active host's conntrack entries every few seconds, in the same way as for a live migration. A host
-that recovers and becomes active again copies the entries once from the host that it replaces.
+The first standby host copies the active host's conntrack entries every few seconds. When a failed host
+recovers and becomes active again, it copies the entries back.
 """
 
 from __future__ import annotations
@@ -40,10 +39,9 @@ COPY_INTERVAL = 5.0
 """NAT connections are copied at this interval, in seconds. A failover loses any newer connections."""
 
 TCP_REFRESH_INTERVAL = 60.0
-"""The seconds between refreshes of the TCP conntrack entries on a standby NAT host.
+"""The interval in seconds at which a standby NAT host refreshes its copied TCP connections.
 
-The active host does not resend unchanged entries. Without a refresh, the standby host would lose them after a
-day or when ovs-vswitchd restarts.
+Without a refresh, conntrack would lose the copies after a day or when ovs-vswitchd restarts.
 """
 
 
@@ -85,8 +83,7 @@ class NatStandby(Worker, Watcher):
         settled, needs_retry, is_standby = set[Owner](), False, False
         for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
-            # On a failover, fetch the NAT connections only if this host has no copy yet.
-            # Keep an existing copy, because another standby host may have older data.
+            # On a failover, keep any local copy of the connections, as a peer's copy may be older.
             is_taking_over = is_active and owner not in self._translating and owner not in self._copies
             source = ""
             if is_taking_over or not is_active:
@@ -95,9 +92,8 @@ class NatStandby(Worker, Watcher):
             if is_active:
                 self._copies.pop(owner, None)
                 needs_retry |= not done
-                # Mark a failover as complete only after the NAT connections have been copied.
-                # If no peer has sent a heartbeat yet, keep waiting for a peer to copy the connections from.
-                # Do not wait on the lowest-priority host, which has no standby host to copy from.
+                # A failover is complete once the NAT connections have been copied from a peer.
+                # The lowest-priority host has no peer to copy from, so its failover completes at once.
                 if done and (source or not is_taking_over or router.order[-1].host == self._loop.host):
                     settled.add(owner)
             is_standby |= bool(source) and not is_active
@@ -140,10 +136,10 @@ class NatStandby(Worker, Watcher):
     def _transfer(
         self, table: Conntrack, owner: Owner, zone: int, known: _Copy, without: Collection[str]
     ) -> _Copy:
-        """Fetch a router's changed connections from another host, and write them to the conntrack table.
+        """Copy a router's changed connections from another host into the local conntrack table.
 
-        `without` lists the outside addresses whose connections are not copied. Raise Unreachable or NotFound
-        if the request fails. Raise ApplyError if the entries cannot be written.
+        Skip connections whose outside address is in `without`. Failures raise Unreachable, NotFound or
+        ApplyError.
         """
         reading, changes = request_connections(
             self._peers, known.source, owner.topology, owner.entity, known.reading
@@ -188,10 +184,10 @@ def outer_address(connection: Connection) -> str:
 
 
 def create_missing_connections(table: Conntrack, zone: int, connections: Collection[Connection]) -> None:
-    """Add copied connections to a conntrack zone if they are missing, replacing conflicting entries.
+    """Add another host's connections to a conntrack zone, replacing conflicting local entries.
 
-    A conflict arises if a packet reaches this host before its connection is copied. Conntrack then creates
-    its own entry for the same addresses and ports, possibly in the wrong direction.
+    A local entry exists if a packet arrived before its connection was copied. That entry may have the wrong
+    direction.
     """
     lines = table.read(zone) if connections else frozenset[str]()
     wanted = find_missing_connections(connections, lines)

@@ -1,8 +1,6 @@
-"""Extend the idle timeout of UDP connections through NAT, as RFC 4787 requires.
+"""Extend the 30-second idle timeout of UDP connections through NAT, as RFC 4787 requires.
 
-By default, the kernel and userspace datapaths can expire a UDP connection after 30 seconds. If a topology
-uses NAT, all its conntrack zones get the longer timeout. Otherwise, a late reply would pass NAT and then be
-dropped by the VM's ACL.
+The conntrack zones of the topology's ACLs get the longer timeout too, so that ACLs do not drop late replies.
 """
 
 from __future__ import annotations

@@ -38,10 +38,9 @@ def port_security(end: Endpoint) -> PortSecurity | None:
 def _prefixes_by_mac(
     interface: Interface, own_mac: int, own: list[Range] | None
 ) -> Mapping[int, list[Range] | None]:
-    """Map each source MAC address that an interface may use to the IP prefixes allowed with it.
+    """Map each permitted source MAC address of an interface to its permitted IP prefixes.
 
-    None in place of the prefixes allows any IP address. `own` lists the interface's configured IP addresses,
-    if it has any.
+    A value of None permits any IP address.
     """
     sources: dict[int, list[Range] | None] = {own_mac: own}
     for pair in interface.allowed:

@@ -26,10 +26,9 @@ REMEDY = "give the second device a different MAC address"
 
 
 class DuplicateMac(NamedTuple):
-    """A MAC address that both a declared interface and a second device use.
+    """A MAC address conflict between an interface of the topology (`end`) and another device.
 
-    `end` names the declared interface. `seen` is the MAC table entry that shows the port of the second
-    device.
+    `seen` is the other device's entry in the MAC table.
     """
 
     end: str

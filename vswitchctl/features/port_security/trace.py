@@ -1,7 +1,6 @@
 """Explain why port security dropped a traced packet.
 
-One OpenFlow table can drop packets for several reasons. For example, table port_security checks MAC
-addresses, and also checks the IP address in ARP packets and neighbour advertisements (see
+The OpenFlow table alone does not reveal the reason, because one table checks both MAC and IP addresses (see
 `openflow_apps/port_security/app.py`).
 """
 

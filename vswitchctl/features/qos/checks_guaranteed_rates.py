@@ -29,8 +29,7 @@ queues.
 def may_be_kernel(bridge: Bridge) -> bool:
     """Return whether a bridge might run on the kernel datapath.
 
-    A bridge with 'datapath: auto' counts, because each host chooses the datapath later.
-    `features/qos/plan.py` checks the host's actual choice.
+    The result is true for 'datapath: auto', because the host has not chosen a datapath yet.
     """
     return bridge.datapath != "netdev"
 

@@ -20,9 +20,8 @@ from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
 BURST_DIVISOR = 4
 """The default burst is the rate divided by this number, which gives 250 ms of traffic.
 
-A TCP sender that loses the last segments in flight pauses for at least 200 ms (TCP_RTO_MIN in Linux's
-net/tcp.h). The burst must hold the tokens that the meter accumulates during this pause. In measurements, TCP
-reached half of the rate with a burst of 100 ms, and 98% with 250 ms.
+The burst lets TCP catch up after a retransmission timeout of 200 ms (TCP_RTO_MIN in Linux's net/tcp.h). In
+measurements, TCP reached 98% of the rate with this burst, but only 50% with 100 ms.
 """
 
 MIN_BURST_FRAMES = 2
@@ -127,10 +126,9 @@ def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> l
 def _links_to_limits(
     plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
-    """Return the inter-switch ports on which flooded frames may travel to a rate-limited receiver.
+    """Map (bridge, network) to the ports that flood frames to other switches.
 
-    The result is keyed by (bridge, network). It has an entry only if the network has an endpoint with an
-    inbound rate limit on a different bridge.
+    A network is included only if one of its endpoints on another bridge has an inbound rate limit.
     """
     if not receivers:
         return {}

@@ -31,10 +31,10 @@ DEFAULT_QUEUE = 0
 
 
 def queue_number(number: int) -> int:
-    """Convert an interface's meter number into the ID of the QoS queue for the packets that it sends.
+    """Derive the ID of an interface's QoS queue from the interface's meter number.
 
-    The interface uses this queue ID on every egress port. IDs go up to 16,384, which is within the kernel
-    datapath's limit of 61,440 queues (dpif_netlink_queue_to_priority).
+    The highest ID is 16,384, well below the kernel datapath's limit of 61,440
+    (dpif_netlink_queue_to_priority).
     """
     return DEFAULT_QUEUE + 1 + number
 

@@ -1,10 +1,7 @@
 """Find the ports that need QoS queues, and the rate that each port guarantees to each sender.
 
-Queues enforce a guaranteed rate (`min_rate`) at the bottleneck ports of the kernel datapath. These ports are
-the uplinks and the interfaces that use a queue for their `max_rate`.
-
-A packet loses its queue assignment when it crosses a veth pair or a tunnel. A guarantee therefore works only
-if the sender and the port are on the same bridge, or on bridges joined by patch ports.
+Guarantees apply on the kernel datapath, at uplinks and at interfaces with a queue-based rate limit. They work
+across patch ports, but not across veth pairs or tunnels, where packets lose their queue ID.
 """
 
 from __future__ import annotations
@@ -53,10 +50,9 @@ class QueuedPort(NamedTuple):
 
     @property
     def shares(self) -> Mapping[str, int]:
-        """Return the guaranteed rates, scaled down proportionally if their sum exceeds the port's rate.
+        """Return the guaranteed rates, scaled down if their sum exceeds the port's rate.
 
-        Without scaling, the queues would exceed the port's rate. An HTB class always gets its own rate,
-        regardless of the rate of its parent (tc-htb(8)).
+        Linux would otherwise honour every guarantee and exceed the port's rate (tc-htb(8)).
         """
         promised = self.promised
         if not self.rate or promised <= self.rate:

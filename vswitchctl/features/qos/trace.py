@@ -59,7 +59,7 @@ def _profile_limit(context: Context, end: str, *, inbound: bool) -> str:
     return f"{end} may {'receive' if inbound else 'send'} {' and '.join(rates)}"
 
 
-# The packet/s tables need no hook, because the bit/s tables' trace output covers both limits.
+# Omit the packet-rate tables, because the trace shows packet rates together with bit rates.
 HOOKS = TraceHooks(
     stages=(StageDefinition("switch", (STORM, UNKNOWN_STORM, QOS_FROM, QOS_TO), _limit_stages),)
 )

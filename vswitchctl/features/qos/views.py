@@ -29,10 +29,9 @@ METER_SLOT_KINDS: tuple[tuple[Direction, str], ...] = (
     ("out", "rate"), ("out", "packets"), ("in", "rate"), ("in", "packets"),
     ("out", "broadcast"), ("out", "multicast"), ("out", "unknown-unicast"),
 )  # fmt: skip
-"""What each of a port's meters limits, as (direction, kind of limit), in the order of meter IDs.
+"""The direction and the kind of limit for each meter of a port.
 
-The direction 'out' means sent by the endpoint, and 'in' means received by the endpoint. The order must match
-`openflow_apps/qos/app.py`.
+Directions are from the endpoint's point of view. The order must match `openflow_apps/qos/app.py`.
 """
 
 NO_COUNT = MeterCount(0, 0, 0, (0, 0), 0.0)

@@ -1,13 +1,10 @@
-"""Announce the IP addresses that a topology change has moved to another MAC address.
+"""Send gratuitous ARP and neighbour advertisements when a topology change moves an IP address.
 
-The announcements are gratuitous ARP packets and unsolicited neighbour advertisements. Without them,
-neighbours would keep the old MAC address cached, for 45 s on Linux and for hours on routers.
+Otherwise, neighbours would cache the old MAC address for 45 s (Linux) or for hours (routers). Each daemon
+announces on its own ports, after installing its flows.
 
-Each daemon sends the announcements after it has installed its flows. It sends them only to its own ports, and
-never across links between bridges. For live migrations, see `migration/arrived_vms.py`.
-
-A NAT address is also announced when it is added, when an uplink comes up, and when the daemon starts. The
-OpenFlow table lan_to ensures that only the host that translates the address announces it on the LAN.
+NAT addresses are also announced when they are added, when an uplink comes up, and at startup. Only the
+announcements of the translating host reach the LAN.
 """
 
 from __future__ import annotations
@@ -116,9 +113,8 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
     def _moved(self, name: str, stored: Stored) -> Iterator[Address]:
         """Yield the IP addresses that a topology change has moved to another MAC address or bridge.
 
-        Yield nothing for a new topology or for a VM migration. A migrated VM's new location is still
-        recorded. Otherwise, this host could later announce the address of a VM that has left, and attract its
-        traffic.
+        For a VM migration, only record the new location, so that this host does not announce the departed VM
+        later.
         """
         cached = self._known.get(name)
         if cached is not None and _has_same_layout(cached.stored, stored):

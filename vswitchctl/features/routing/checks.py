@@ -329,8 +329,7 @@ def _check_next_hop_port_security(
 ) -> Iterator[Issue]:
     """Warn if port security would drop the return traffic of a static route.
 
-    For example, with a route to 10.9.0.0/24 via a VM, the VM forwards replies from 10.9.0.0/24. The VM's
-    interface must list that prefix under `allowed`.
+    For example, a VM that is the next hop for 10.9.0.0/24 must be allowed to send from that prefix.
     """
     network, _, group = end.partition("/")
     interface = (

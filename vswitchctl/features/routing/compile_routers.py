@@ -87,9 +87,8 @@ def with_mtus(router: SwitchRouter, mtus: Mapping[int, int]) -> SwitchRouter:
 class OutsideHop(NamedTuple):
     """A next hop on a physical LAN, and one uplink that leads to it.
 
-    `asked` is None if the topology declares the next hop's MAC address. Otherwise `mac` is only a
-    placeholder, and the bridge must use ARP or neighbour discovery. For that request, `asked` holds (IP
-    version, next hop address, gateway address).
+    If the MAC address is unknown, `mac` is a placeholder. `asked` then holds the data for ARP or neighbour
+    discovery: (IP version, next hop address, gateway address).
     """
 
     mac: int
@@ -258,8 +257,7 @@ def _compile_routes(
 ) -> Iterator[SwitchRoute]:
     """Yield the compiled static routes of a router.
 
-    `macs` maps each next hop, given as (VLAN tag, IP version, IP address), to its MAC address. A virtual IP
-    has no fixed MAC address, so it maps to 0.
+    `macs` holds the MAC address of each next hop, or 0 for a virtual IP, which has no fixed MAC address.
     """
     for number, route in enumerate(router.routes, 1):
         network = next_hop_network(topology, router, route)

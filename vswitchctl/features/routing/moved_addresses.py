@@ -44,10 +44,9 @@ class Holder(NamedTuple):
 
 
 def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
-    """Yield (address, purpose) for each IP address that a NAT router uses in its outside network.
+    """Yield each outside IP address of the NAT routers, with a label for its purpose.
 
-    The purpose is 'gateway' for a gateway address, '<router>/<target>' for a floating IP, and '<router>/' for
-    any other NAT address.
+    The label is 'gateway', 'ROUTER/TARGET' for a floating IP, or 'ROUTER/' for other NAT addresses.
     """
     for network, names in group_routers_by_outside_network(topology).items():
         for gateway in routed_subnets(topology.networks[network]).values():
@@ -117,8 +116,8 @@ class AnnouncementPorts:
     def of(self, network: str, holder: Holder) -> Iterator[tuple[str, list[int]]]:
         """Yield the local (bridge, ports) on which to send a gratuitous ARP or neighbour advertisement.
 
-        `holder` is the interface or gateway that owns the announced IP address. Nothing is sent back towards
-        `holder`, or on a bridge that cannot reach `holder`.
+        Skip the port that leads back to the address's owner (`holder`), and bridges that cannot reach the
+        owner.
         """
         paths = self._networks.get(network)
         if paths is None:

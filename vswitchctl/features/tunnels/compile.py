@@ -66,11 +66,10 @@ def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[Tunnel
 def tunnel_ends_of(
     topology: Topology, name: str, tunnels: Collection[Tunnel], in_userspace: Collection[str]
 ) -> TunnelEnds | None:
-    """Return the underlay configuration for a host's tunnels, or None if there is nothing to set up.
+    """Return the underlay configuration for a host's tunnels, or None if none is needed.
 
-    `in_userspace` lists the bridges on the userspace datapath, whose tunnels always need an underlay
-    configuration. Kernel tunnels need only the tunnel IP address on some device, so they are configured only
-    if the host's `underlay` setting is present.
+    Userspace tunnels always need this configuration. Kernel tunnels need it only if the topology names an
+    underlay device for the host.
     """
     host = topology.hosts[name]
     userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]

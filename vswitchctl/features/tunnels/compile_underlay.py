@@ -1,7 +1,6 @@
-"""Compile the underlay: the tunnel endpoint (VTEP) addresses of this host and the underlay bridges.
+"""Compile this host's tunnel IP addresses, and the underlay bridges for userspace tunnels.
 
-All topologies on a host share the underlay, because a device can be a port of only one bridge. Only the
-userspace datapath needs an underlay bridge.
+All topologies share the underlay bridges, because a NIC can belong to only one bridge.
 """
 
 from __future__ import annotations
@@ -95,10 +94,8 @@ def _add_underlay_device(
 ) -> None:
     """Add the bridge, addresses and routes of an underlay device to the desired state.
 
-    The bridge gets the device's MAC address, because other hosts send their tunnel packets to that address.
-
-    Kernel tunnels need no bridge. If their IP addresses were configured outside vswitchctl, they need nothing
-    at all.
+    Only userspace tunnels need the bridge. The bridge uses the device's MAC address, so that it receives the
+    tunnel packets.
     """
     bridge, owner = underlay_bridge(device), sharing[0].owner
     userspace_ends = [end for end in sharing if needs_bridge(end)]

@@ -43,10 +43,9 @@ def device_with(address: str | None, devices: Mapping[str, Device]) -> str:
 def diagnose_own_end(
     name: str, host: Host, devices: Mapping[str, Device], carrier: bool = True, userspace: bool = False
 ) -> Diagnosis | None:
-    """Diagnose a local cause of tunnel failure, such as a missing IP address, or return None.
+    """Return a local cause of tunnel failure, such as a missing IP address, or None.
 
-    `carrier` is true if the device with the tunnel address has a carrier. `userspace` is true if the tunnels
-    use the userspace datapath.
+    `carrier` is the link state of the underlay device.
     """
     if host.address is None or not devices:
         return None
@@ -102,8 +101,7 @@ def diagnose_dead_tunnel(
 ) -> Diagnosis:
     """Return the likely cause of a tunnel failure that BFD has detected.
 
-    `own` and `peer` name the local and remote side in the message, for example 'host hv1'. `echo` is the
-    result of pinging the peer, or None if no ping was sent.
+    `echo` is the result of pinging the remote host, or None if no ping was sent.
     """
     through = f" through {device}" if device else ""
     if echo is not None and echo.answers:

@@ -1,9 +1,8 @@
-"""Protect the userspace datapath against forged tunnel packets.
+"""Prevent VMs from injecting traffic into other networks by forging tunnel packets.
 
-Open vSwitch tries to decapsulate each frame that it outputs to a device with an IP address
-(terminate_native_tunnel in ofproto/ofproto-dpif-xlate.c). This applies to every bridge of the datapath, and
-even to a TAP device with only a link-local address. The frame only needs the MAC address, IP address and UDP
-port of the host's tunnels. Without protection, a VM could therefore inject packets into any network.
+The userspace datapath decapsulates a packet that is addressed to the host's tunnel endpoint, even if a VM
+sent it. This happens on output to any device with an IP address, even a link-local address. See
+terminate_native_tunnel in ofproto/ofproto-dpif-xlate.c.
 """
 
 from __future__ import annotations
@@ -18,20 +17,16 @@ from vswitchctl.model.switch import Switch, TunnelGuard, TunnelPacket
 
 
 class HostTunnels(NamedTuple):
-    """Describes the genuine tunnel traffic that a host receives.
-
-    `packets` contains the header values that identify a tunnel packet. `inlets` names the devices through
-    which tunnel packets may arrive.
-    """
+    """The headers of a host's legitimate tunnel packets, and the devices on which they may arrive."""
 
     packets: tuple[TunnelPacket, ...] = ()
     inlets: frozenset[str] = frozenset()
 
 
 def host_tunnels(ends: Iterable[TunnelEnds], devices: Mapping[str, Device]) -> HostTunnels:
-    """Describe the tunnel packets that this host's userspace datapath decapsulates.
+    """Return the headers and ingress devices of this host's userspace tunnel traffic.
 
-    All topologies share that datapath, so `ends` must list the tunnel endpoints of every topology.
+    `ends` must list the tunnel endpoints of all topologies, because the topologies share one datapath.
     """
     userspace_ends = (end for end in ends if end.udp_ports and end.device in devices)
     ends_with_mac = [(end, mac) for end in userspace_ends if (mac := devices[end.device].mac)]

@@ -78,10 +78,9 @@ class TunnelGroup:
         return min(hosts[end].mtu for end in ends) if all(end in hosts for end in ends) else 0
 
     def read_bfd(self, ovs: ObservedOvs | None, overdue: Collection[PortKey]) -> None:
-        """Update the lists `failed` and `starting` from the BFD state of the tunnel ports.
+        """Use the BFD state to find the tunnel ports that have failed or are still starting.
 
-        A port is starting if it has never been up. A port has failed if it went down, or if it took too long
-        to come up (it is in `overdue`).
+        A port that has never been up counts as failed only if its startup has timed out (`overdue`).
         """
         self.is_known = ovs is not None
         down = {} if ovs is None else {port: ovs.down[port] for port in self.ports if port in ovs.down}
