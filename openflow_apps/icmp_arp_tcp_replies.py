@@ -1,7 +1,6 @@
-"""Build the packets that the switch itself sends: TCP segments, ICMP errors, ARP and neighbour discovery.
+"""Build the TCP, ICMP, ARP and neighbour discovery packets that the switch itself sends.
 
-Frames are untrusted input, and a malformed frame never raises an exception. A function returns None if the
-standards forbid a reply or if the frame cannot be parsed.
+Input frames are untrusted. The functions return None if a frame is malformed or must not get a reply.
 """
 
 from __future__ import annotations
@@ -64,8 +63,7 @@ def reject(frame: bytes) -> bytes | None:
 def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
     """Return two empty TCP ACKs: one from the receiver of `frame`, and one from its sender.
 
-    The receiver's window size is unknown, so the first ACK uses the maximum. Return None if `frame` has the
-    SYN, FIN or RST flag.
+    The receiver's window size is unknown, so its ACK uses the maximum.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not packet.first or len(packet.payload) < 20:
@@ -82,10 +80,9 @@ def acknowledgements(frame: bytes) -> tuple[bytes, bytes] | None:
 
 
 def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
-    """Return an empty TCP ACK that is addressed to the sender of `frame`.
+    """Return an empty TCP ACK in reply to `frame`.
 
-    The acknowledgement number is the sequence number of `frame` minus `older`. Return None if `frame` has the
-    SYN or RST flag.
+    `older` is subtracted from the acknowledgement number.
     """
     packet = read_ip(frame)
     if packet is None or packet.protocol != TCP or not _may_reply_to(packet) or len(packet.payload) < 20:
@@ -99,10 +96,9 @@ def build_reverse_segment(frame: bytes, older: int = 0) -> bytes | None:
 def icmp_error(
     frame: bytes, kind: int, code: int, source_mac: bytes, source_ip: bytes, mtu: int = 0
 ) -> bytes | None:
-    """Return an ICMP or ICMPv6 error that quotes a frame and is addressed to the frame's sender.
+    """Return an ICMP or ICMPv6 error in reply to a frame.
 
-    The error comes from `source_mac` (6 bytes) and `source_ip` (4 or 16 bytes). `mtu` is the next hop's MTU
-    in an error for path MTU discovery. Return None if `source_ip` and the frame have different IP versions.
+    `mtu` is the MTU to report if the packet was too big.
     """
     packet = read_ip(frame)
     if packet is None or len(source_ip) != len(packet.src) or len(source_mac) != 6:
@@ -120,11 +116,10 @@ def build_address_request(source_mac: bytes, source_ip: bytes, target_ip: bytes)
 
 
 def address_announcement(mac: bytes, ip: bytes, *, router: bool = False) -> bytes:
-    """Return a frame that updates the MAC address of `ip` in all ARP or neighbour caches of a network.
+    """Return a gratuitous ARP request or an unsolicited neighbour advertisement for `ip`.
 
-    For IPv4, the frame is a gratuitous ARP request (RFC 5227 section 3). For IPv6, the frame is an
-    unsolicited neighbour advertisement (RFC 4861 section 7.2.6). Set `router` if the sender is a router, or
-    the receivers will remove the sender from their default routers.
+    A router must set `router`, or IPv6 hosts stop using it as their default router. See RFC 5227 section 3
+    and RFC 4861 section 7.2.6.
     """
     if len(ip) == 4:
         return build_address_request(mac, ip, ip)

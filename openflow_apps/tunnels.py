@@ -1,12 +1,10 @@
-"""The flows that terminate VXLAN and Geneve tunnels on the underlay bridge.
+"""The flows that terminate VXLAN and Geneve tunnels.
 
-The underlay bridge contains the NIC that connects this host to the other hosts. The flows send tunnel
-packets, ARP and neighbour advertisements to the bridge's LOCAL port. Open vSwitch can decapsulate packets and
-learn neighbours only at that port, because it has the IP address.
+The underlay bridge holds the NIC that leads to the other hosts. It passes tunnel packets, ARP and ND to its
+LOCAL port, which has the tunnel's IP address. It drops all other frames, because the kernel receives them
+directly from the NIC.
 
-The flows drop all other frames. The kernel still receives those frames directly from the NIC.
-
-On the remaining bridges, this app drops forged tunnel packets. See `features/tunnels/forged_packets.py`.
+Other bridges drop forged tunnel packets (see `features/tunnels/forged_packets.py`).
 """
 
 from __future__ import annotations
@@ -105,8 +103,7 @@ class Underlay:
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows that connect one bridge to the underlay network.
 
-        The flows carry tunnel packets, ARP and neighbour discovery. If the host itself uses the native VLAN
-        of a trunk uplink, the flows also carry the host's untagged traffic.
+        If the host uses an uplink's native VLAN, the flows also carry the host's own traffic.
         """
         for switch_port in switch.ports:
             if switch_port.native is not None:

@@ -57,10 +57,9 @@ def _allow_all_flows(number: int, owner: Owner, covers_in: bool, covers_out: boo
 
 
 def _acl_set_parts(acl_set: AclSet) -> Iterator[Part]:
-    """Yield the flows of a port's ACLs in groups, so that only changed rules are compiled again.
+    """Yield the flows of a port's ACLs, with one group of flows for each rule.
 
-    Each rule has its own group. An extra group holds the flows that allow all traffic if there are no inbound
-    rules or no outbound rules.
+    A group is compiled again only if its rule changes.
     """
     number = acl_set.number
     yield Part((number, "open"), (number, acl_set.owner, *acl_set.coverage[:2]), _allow_all_flows)

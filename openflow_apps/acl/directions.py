@@ -69,10 +69,9 @@ From highest to lowest, the flows match:
 
 REVOKED_WITH_REPLY, STATELESS_WITH_REPLY, STATELESS_REJECT = 120, 111, 110
 REVOKED, REFUSED_WITH_REPLY, REFUSED, WITH_HELPER, ALLOWED = 100, 95, 90, 81, 80
-"""The priorities of the flows that pass or drop a packet after the ACL rules have checked it.
+"""The priorities of the flows that enforce ACL decisions (tables commit_from and commit_to).
 
-The flows are in tables commit_from and commit_to. The suffix `_WITH_REPLY` means that the sender of a dropped
-packet gets a TCP reset or an ICMP error.
+`_WITH_REPLY` means that the sender of a dropped packet gets a TCP reset or an ICMP error.
 """
 
 HELPERS = {f.PROTO_TCP: (f.TCP_DST, 21), f.PROTO_UDP: (f.UDP_DST, 69)}
@@ -132,8 +131,7 @@ class Direction:
         }
         """The flow templates that send an interface's packets through conntrack and then to its ACLs.
 
-        Use the key True if the interface has ACL rules for this direction. The templates under that key also
-        drop non-IP frames.
+        The key is True for an interface with ACL rules in this direction.
         """
         recovered = recovered_connections.TO if self.inbound else recovered_connections.FROM
         self._shared_templates = [
@@ -154,10 +152,10 @@ class Direction:
         return (Template(self.ct, UNFILTERED, match, goto=NEXT) for match in exempt_matches(self.inbound))
 
     def _untracked_icmp_templates(self) -> Iterator[Template]:
-        """Yield the flow templates that skip conntrack for the ICMP types that it cannot track.
+        """Yield the flow templates that let untrackable ICMP types skip conntrack.
 
-        The inbound flows also reset the result of the previous ACL check. Otherwise, a flooded packet that
-        one port denies would also be denied on the next port.
+        The inbound flows also clear the previous ACL decision, because each port must decide separately about
+        a flooded packet.
         """
         reset_verdict = [load(DENIED, 0), load(REJECTED, 0)] if self.inbound else []
         for protocol, icmp_types in UNFOLLOWED.items():
@@ -262,11 +260,7 @@ class Direction:
             yield allow_echo_replies(number, mark)
 
     def rule(self, rule: AclRule, number: int) -> Iterator[Entry]:
-        """Return the flows of one ACL rule.
-
-        `number` identifies the set of ACLs that contains the rule. All interfaces with the same ACLs share
-        the flows.
-        """
+        """Return the flows of one ACL rule. `number` is the ID of the rule set that contains it."""
         return flows_of_rule(self.side, rule, number)
 
 

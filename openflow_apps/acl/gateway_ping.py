@@ -1,11 +1,9 @@
-"""Apply an endpoint's ACLs to the ping replies that it receives from its gateway.
+"""Apply an endpoint's ACLs to the ping replies from its gateway.
 
-The switch builds a ping reply by rewriting the request. The Linux datapath cannot rewrite ICMP fields, so
-ovs-vswitchd does this work. ovs-vswitchd runs each action separately, and loses the result of a `ct` action
-(dpif_execute_with_help in lib/dpif.c).
+The ACLs allow a reply if conntrack accepted the request. A register records that result.
 
-The reply therefore skips conntrack. Instead, the switch notes in a register that conntrack has accepted the
-request. The ACL flows allow the reply if that register is set.
+The reply itself cannot use conntrack. Linux cannot rewrite ICMP fields, so ovs-vswitchd builds the reply and
+loses the conntrack state (dpif_execute_with_help in lib/dpif.c).
 """
 
 from __future__ import annotations

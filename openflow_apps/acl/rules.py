@@ -25,21 +25,18 @@ from vswitchctl.pipeline.tables import Table
 STATELESS, INVALID, ENDED, REPLY, STATEFUL, OPEN = 65000, 32990, 32980, 32970, 32500, 100
 """The flow priorities in the ACL tables acl_from and acl_to.
 
-The switch checks the stateless rules first, then the conntrack state, and then the stateful rules. `OPEN` is
-for the flow that allows all traffic if there are no rules.
-
-A rule's priority is `STATELESS` or `STATEFUL` minus the rule's position. There is room for 32 ACLs with 1000
-rules each.
+Stateless rules come first, then checks of the connection state, and then stateful rules. Each rule has its
+own priority, with room for 32 ACLs of 1000 rules each.
 """
 
 NEW, EST, REL, RPL, INV = 1, 2, 4, 8, 16
 """The flag bits of the field ct_state. See ovs-fields(7)."""
 
 COMMITTED_MARK = Bits(f.CT_MARK, 4, 1, "ct_mark")
-"""The ct_mark bit that is set when a connection is committed to conntrack.
+"""The ct_mark bit that prevents a connection from being logged twice.
 
-The bit ensures that a new connection is logged only once. The state +new is not enough, because all packets
-of a UDP connection have that state until a reply arrives.
+The connection's first packet sets the bit. Matching on +new would not work, because a UDP connection stays
+"new" until a reply arrives.
 """
 
 FAMILIES = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
@@ -84,10 +81,9 @@ class RuleTables(NamedTuple):
 
 
 class _Terms(NamedTuple):
-    """A group of addresses or port numbers from one ACL rule that all have the same mask.
+    """The addresses or ports of an ACL rule that have the same mask, such as all /24 prefixes.
 
-    For example, the /24 prefixes of a rule form one group. Each value becomes one flow that matches on
-    `field`. If the rule accepts any value, `field` is None.
+    `field` is the packet field to match, or None to match everything.
     """
 
     match: Match
@@ -98,8 +94,8 @@ class _Terms(NamedTuple):
 def flows_of_rule(side: RuleTables, rule: AclRule, number: int) -> Iterator[Entry]:
     """Yield the flows of an ACL rule.
 
-    A rule normally needs one flow for each combination of a remote address and a port. If a rule has both
-    several addresses and several ports, it uses Open vSwitch's `conjunction` action instead.
+    A rule with several addresses and several ports uses Open vSwitch's `conjunction` action. This avoids a
+    flow for every pair of an address and a port.
     """
     writer = _RuleFlowBuilder(side, rule, number)
     for family in rule.families_apart:

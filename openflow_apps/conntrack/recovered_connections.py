@@ -47,10 +47,9 @@ The flows are in tables commit_from and commit_to. They override the flows that 
 """
 
 RESET, CONFIRMED = 83, 82
-"""The priorities of the flows that handle a TCP client's reply (RST or ACK) to a probe.
+"""The flow priorities for a TCP client's reply to a probe: RST (closed) or ACK (still open).
 
-The probe tests whether a connection still exists. The flows override the normal flows for allowed packets in
-tables commit_from and commit_to.
+These flows override the normal flows for allowed packets.
 """
 
 LOST, ALREADY_TRACKED = 111, 110
@@ -69,12 +68,12 @@ The connection is unblocked when its client replies to a probe.
 """
 
 PROBE_SEQUENCE_OFFSET = 1 << 28
-"""The offset that is subtracted from the TCP sequence number of a probe.
+"""The offset that moves a probe's sequence number outside the client's TCP window.
 
-A client replies with an ACK if a segment lies outside its TCP window, so the offset must be larger than the
-window. Real windows are a few MiB, although RFC 7323 section 2.3 allows 1 GiB.
+An out-of-window segment makes the client reply with an ACK. Real windows are a few MiB, although RFC 7323
+section 2.3 allows 1 GiB.
 
-The offset may be subtracted twice. To avoid wraparound, it must therefore be less than 2^30.
+Keep the offset below 2^30, so that it can be subtracted twice without wraparound.
 """
 
 _FIN_SYN_RST_ACK, _SYN, _RST, _ACK = 0x17, 2, 4, 16
@@ -149,10 +148,10 @@ TO = Stage(ACL_SET_TO, ACL_TO, COMMIT_TO, QOS_TO, inbound=True)
 
 
 def start_recovery(packet: PacketIn) -> Iterator[PacketOut]:
-    """Start to restore the missing conntrack entry of a TCP connection.
+    """Start to restore a TCP connection that conntrack has lost.
 
-    `packet` comes from the TCP server, and the ACLs have denied it. This function sends a simulated packet
-    from the client through the ACLs. The result shows whether the client may open the connection.
+    `packet` is a denied packet from the server. To find out whether the ACLs allow the connection, send a
+    simulated client packet through them.
     """
     opening = build_reverse_segment(packet.data, PROBE_SEQUENCE_OFFSET)
     if opening is None:

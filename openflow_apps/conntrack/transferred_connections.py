@@ -50,10 +50,10 @@ CONFIRM = 70
 """The priority of the flow that notifies the daemon when a migrated VM's connection is recreated."""
 
 NOT_RELATED = (0, 4)
-"""The ct_state value and mask for -rel, which excludes related packets such as ICMP errors.
+"""The ct_state match that excludes related packets, such as ICMP errors (-rel).
 
-An ICMP error has the same ct_mark as the TCP connection that caused it. Without -rel, the flows would mistake
-the error for a TCP segment and break the connection.
+An ICMP error shares the ct_mark of its TCP connection. Treating the error as a TCP segment would break the
+connection.
 """
 
 
@@ -70,16 +70,15 @@ class Stage(NamedTuple):
     opener: int
 
     def renewing(self) -> Iterator[Template]:
-        """Yield the flow templates that let a VM's TCP connections continue after a live migration.
+        """Yield the flow templates that keep a VM's TCP connections open after a live migration.
 
-        The flows recreate a connection's conntrack entry when the TCP client sends its next packet. The TCP
-        server can keep sending in the meantime.
+        The client's next packet recreates the conntrack entry. Until then, the server may still send.
         """
         zone: Match = {ZONE: Var("zone"), f.CT_STATE: NOT_RELATED}
         mask = CARRIED | FROM_PORT
-        # Without ct_clear, Open vSwitch reuses the old conntrack entry (set_cached_conn in lib/conntrack.c).
-        # The ct_clear action takes effect only if a ct action follows it.
-        # A clone of the packet creates the new conntrack entry, and the original packet then looks it up.
+        # Create the new conntrack entry with a copy of the packet, and then look the entry up.
+        # Run ct_clear first, or Open vSwitch reuses the old entry (set_cached_conn in lib/conntrack.c).
+        # The ct_clear action works only if a ct action follows it.
         force_commit = ct(ZONE, commit=True, force=True, execute=[load(MARKS, self.opener | RENEWED)])
         renew = [ct_clear(), clone(force_commit), ct(ZONE, table=self.set)]
         for ip in (f.ETH_TYPE_IPV4, f.ETH_TYPE_IPV6):

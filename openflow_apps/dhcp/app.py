@@ -1,9 +1,9 @@
 """The flows that connect endpoints to dnsmasq, the DHCP and DNS server on their bridge.
 
-The traffic of dnsmasq never leaves the bridge, so dnsmasq can use the same MAC address on every bridge.
+dnsmasq's traffic stays on its bridge, so all instances can use the same MAC address.
 
-ACLs do not apply to this traffic. The server may send only from its own IP addresses, so that endpoints
-cannot use it as a router to bypass their ACLs.
+ACLs do not filter this traffic. To prevent misuse as a router, dnsmasq may send only from its own IP
+addresses.
 """
 
 from __future__ import annotations
@@ -82,9 +82,8 @@ _FROM_SERVICE_PORT = (
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_V4, f.IP_PROTO: f.PROTO_ICMP, f.ICMP_TYPE: 3}),
     Template(SOURCE_ADDRESS, UNREACHABLE, {**_FROM_PORT, **_ICMPV6, f.ICMPV6_TYPE: 1}),
 )
-# Send every DHCP request to the DHCP service, regardless of the destination address.
-# Turn DHCPv4 requests into broadcasts, so that Linux always accepts them.
-# Linux would drop a unicast DHCP request from 0.0.0.0, or to an outdated server address.
+# Send every DHCP request to the DHCP service, whatever its destination address.
+# Broadcast DHCPv4 requests, because Linux drops unicast from 0.0.0.0 or to an old address.
 _CLIENTS = {
     4: [
         _to_service_template({**_V4, **_UDP, f.UDP_SRC: 68, f.UDP_DST: 67}, set_field(f.IPV4_DST, 0xFFFFFFFF))
@@ -121,10 +120,8 @@ _ROUTED = Template(
     [set_field(f.ETH_DST, Var("gateway"))],
     goto=NEXT,
 )
-# The DHCP service uses the gateway's IP address as the source of its neighbour solicitations.
-# A neighbour advertisement for the DHCP service may therefore arrive at the gateway's MAC address.
-# Redirect the neighbour advertisements for link-local addresses to the DHCP service.
-# The gateway itself never resolves a client's link-local address.
+# The DHCP service shares the gateway's IP address, so its ND replies may go to the gateway.
+# Redirect ND replies about link-local addresses, because only the DHCP service requests them.
 _ADVERTISEMENT: Match = {**_ICMPV6, f.ICMPV6_TYPE: f.ICMPV6_NA, f.ICMPV6_CODE: 0}
 _LINK_LOCAL = (0xFE80 << 112, 0xFFC0 << 112)
 """The IPv6 link-local prefix fe80::/10 as an address and a mask (RFC 4291 section 2.4)."""

@@ -1,10 +1,7 @@
 """Let an endpoint reach its DHCP server after its assigned IPv4 address has changed.
 
-The endpoint tries to renew its lease from the old address (RFC 2131 section 4.4.5). Port security would drop
-that request. However, the endpoint requests a new address only after the server has refused the renewal.
-
-These flows therefore deliver the request to the server. They first replace the old source address with
-0.0.0.0.
+The endpoint keeps renewing its old address until the server refuses (RFC 2131 section 4.4.5). Port security
+blocks the old address, so these flows change the source of a renewal to 0.0.0.0.
 """
 
 from __future__ import annotations
@@ -72,9 +69,8 @@ def _arp_reply(match: Match) -> Template:
 
 # Reply to ARP requests for the DHCP server, because a client needs its MAC address to renew a lease.
 _RESOLVE_SERVER = _arp_reply({f.ETH_DST: _BROADCAST, f.ARP_TPA: Var("address")})
-# After a subnet change, a client still sends ARP requests for the DHCP server's old IP address.
-# A client refreshes its ARP cache with unicast requests (RFC 1122 section 2.3.2.1).
-# Reply to ARP requests that are sent to the DHCP server's MAC address, for any target IP address.
+# Reply to every ARP request that is sent to the DHCP server's MAC address.
+# After a subnet change, clients still ask for the server's old IP address (RFC 1122, 2.3.2.1).
 _CONFIRM_SERVER = _arp_reply({f.ETH_DST: Var("mac")})
 
 

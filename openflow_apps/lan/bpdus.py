@@ -1,9 +1,7 @@
-"""Record which switch ports receive spanning tree BPDUs.
+"""Record the ports that receive spanning tree BPDUs, using learned flows.
 
-The switch stores each port as a learned flow in table bpdus, without involving the daemon.
-
-BPDUs from uplinks are forwarded, so that physical switches can detect a loop through this host. Port security
-drops BPDUs from endpoints, because they could trigger BPDU guard on a physical switch.
+BPDUs from uplinks are forwarded, so that physical switches can detect loops. Port security drops BPDUs from
+endpoints, which could trigger BPDU guard on a physical switch.
 """
 
 from __future__ import annotations

@@ -1,13 +1,11 @@
 """The flows that connect a distributed gateway to a physical LAN.
 
-A gateway has the same MAC address on all hosts, but a physical switch must not see one address on two ports.
-Tables lan_from and lan_to therefore translate the shared MAC address to a unique address for each host.
+A gateway has the same MAC address on all hosts, which would confuse physical switches. On the LAN, each host
+therefore uses its own MAC address.
 
-One host is active. Only that host announces the gateway's IP address and replies to broadcast requests for
-it. Standby hosts still accept frames for their unique addresses, so traffic continues during a failover.
-
-No host sends ARP or ND requests from the gateway's IP address, because receivers would then redirect their
-traffic to that host.
+Only the active host announces the gateway's IP address. Standby hosts still forward the frames that they
+receive, so traffic continues during a failover. ARP and ND requests never use the gateway's IP address as
+their source, because they would act as announcements.
 
 The hosts monitor each other with IEEE 802.1ag heartbeats (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
 """
@@ -98,9 +96,8 @@ _DROP_REQUEST = {
         {**_IN, f.ETH_DST: _TO_GROUP, **_ND, f.ICMPV6_TYPE: f.ICMPV6_NS, f.ND_TARGET: Var("address")},
     ),
 }
-# Drop the neighbour advertisements in which another host announces the gateway's IP address.
-# Each endpoint must keep using the gateway on its own host.
-# For IPv4, the flows that handle ARP requests for the gateway also handle gratuitous ARP.
+# Drop other hosts' advertisements of the gateway, so that endpoints keep their local gateway.
+# Gratuitous ARP needs no extra flow, because the flows for ARP requests already match it.
 _ANNOUNCED_BY_ANOTHER = Template(
     LAN_FROM,
     ARP_OR_ND,
@@ -125,10 +122,9 @@ def _output_actions(tagged: bool, /) -> list[Action]:
 
 
 def _output_templates(priority: int, match: Match, *changes: Action) -> dict[bool, Template]:
-    """Return the flow templates that send a gateway's frame to the LAN, with and without a VLAN tag.
+    """Return the flow templates that send a gateway's frame to the LAN from this host's MAC address.
 
-    The flows set the source to this host's MAC address. They modify a copy of the frame, because the original
-    may still be flooded to more ports.
+    The flows modify a copy, because the original frame may still be flooded to other ports.
     """
     return {
         tagged: Template(
@@ -158,10 +154,9 @@ _FRAMES = _output_templates(FROM_GATEWAY, {})
 _ARPS = _output_templates(REPLY, _ARP, _OWN_SHA)
 _ADVERTISEMENTS = _output_templates(REPLY, _ADVERTISEMENT, set_field(f.ND_TLL, Var("mac")))
 _GRATUITOUS = _output_templates(ANNOUNCED, _ANNOUNCEMENT[4], _OWN_SHA)
-# ARP requests and neighbour solicitations on the LAN must not come from the gateway's IP address.
-# Send ARP requests as ARP probes, which have the sender address 0.0.0.0 (RFC 5227 section 1.1).
-# All operating systems reply to ARP probes.
-# Send neighbour solicitations from a link-local address instead of the gateway's address.
+# Keep the gateway's IP address out of the ARP and ND requests that go to the LAN.
+# Send ARP requests from 0.0.0.0, which all operating systems accept (RFC 5227 section 1.1).
+# Send neighbour solicitations from a link-local address.
 _PROBES = _output_templates(REQUEST, _REQUEST, _OWN_SHA, set_field(f.ARP_SPA, 0))
 _LOCAL_SOLICITATIONS = _output_templates(
     REQUEST, _SOLICITATION, set_field(f.ND_SLL, Var("mac")), set_field(f.IPV6_SRC, Var("address"))

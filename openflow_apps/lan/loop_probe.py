@@ -14,17 +14,17 @@ LOOPBACK: Final = 0x9000
 """The Ethertype of the Configuration Testing Protocol, which NICs and switches use for loop tests."""
 
 _REPLY: Final = 1
-"""The code of a reply message in the Ethernet Configuration Testing Protocol.
+"""The "reply" message type of the Ethernet Configuration Testing Protocol.
 
-Loop probes use this code so that no device responds to them. The code is sent in little-endian byte order.
+Loop probes use this type, because devices do not respond to a reply.
 """
 
 
 def loop_probe(mac: int, to: int) -> bytes:
-    """Return a minimum-size Ethernet frame that tests a physical network for loops.
+    """Return an Ethernet frame that tests a physical network for loops.
 
-    The destination must be an unused MAC address, so that switches flood the frame. A broadcast would be
-    unreliable, because storm control may drop broadcasts during a loop.
+    `to` must be an unused MAC address, so that switches flood the frame. Do not use broadcast, because storm
+    control may drop it.
     """
     payload = pack("<HHH", 0, _REPLY, 0) + b"vswitchctl: a loop, if it comes back"
     frame = frames.ethernet_frame(mac.to_bytes(6), to.to_bytes(6), LOOPBACK, payload)

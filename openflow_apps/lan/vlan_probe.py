@@ -1,10 +1,9 @@
-"""VLAN probes, with which a host checks that a physical LAN carries a VLAN to a remote host.
+"""Probes that test whether a physical LAN carries a VLAN between two hosts.
 
-Each uplink has two unique MAC addresses: one sends probes, and one replies to them. A physical switch
-therefore never sees these addresses move between its ports. A flow on the remote host reflects the probe, so
-the remote daemon is not involved.
+The remote host's switch returns each probe without help from its daemon. Each uplink uses its own MAC
+addresses for probes, so that physical switches see no MAC flapping.
 
-Probes never enter a virtual network, and endpoints cannot send forged probes through an uplink.
+Endpoints can neither receive nor forge probes.
 """
 
 from __future__ import annotations

@@ -1,16 +1,13 @@
-"""The NAT app, which uses conntrack to translate addresses between routers and an outside network.
+"""The NAT app, which translates addresses with conntrack.
 
-Tables nat_out and nat_out_done handle outbound packets. Tables nat_in and nat_in_done handle inbound packets.
-Hairpin traffic passes through both pairs of tables.
+Outbound packets use tables nat_out and nat_out_done, and inbound packets use nat_in and nat_in_done. Hairpin
+packets use all four. Only the bridge that performs NAT needs these flows.
 
-Each router has its own conntrack zone, because tenants may use overlapping addresses. Changing the NAT rules
-does not change the translation of an existing connection.
+Each router has its own conntrack zone, because tenants' addresses may overlap. Existing connections keep
+their translation when the rules change.
 
-An outbound packet may cross several bridges, but only the bridge that translates it needs NAT flows. That
-bridge finds the packet's router and next hop from the destination MAC address.
-
-If several hosts are connected to the outside LAN, only the active gateway host performs source NAT and port
-forwarding. A floating IP is translated on the host of its VM.
+If several hosts share the outside LAN, the active gateway host performs source NAT and port forwarding. A
+floating IP is translated on its VM's host.
 """
 
 from __future__ import annotations
@@ -89,10 +86,10 @@ WITHOUT_SYN = (0, 2)
 """The tcp_flags value and mask that match segments without the SYN flag."""
 
 OUTER, SHARED_WITH_GATEWAY = 132, 395
-"""The priorities of the flows that route packets to the outside address of a NAT router.
+"""The priorities of the flows that route packets to a NAT router's outside address.
 
-`OUTER` is the normal priority. `SHARED_WITH_GATEWAY` is used if the outside address is also the gateway's IP
-address. It overrides the flow that drops packets to the gateway.
+Packets to a gateway are normally dropped. If NAT uses the gateway's address, it therefore needs the higher
+priority.
 """
 
 NO_TRANSLATION = (0, 0xC0)
@@ -121,10 +118,10 @@ _FROM_OUTSIDE = Template(
 )
 _OUT_KNOWN = Template(NAT_OUT, ANY, _OF_ROUTER, translate(translate_as_before(), NAT_OUT_DONE, commit=False))
 _OUT_FAILED = Template(NAT_OUT_DONE, UNTRANSLATED, {ROUTER: Var("router"), f.CT_STATE: NO_TRANSLATION})
-# Count the new connections that fail because source NAT has run out of ports.
-# Match only new connections, so that invalid packets are not counted as NAT port exhaustion.
-# Only the userspace datapath can count port exhaustion (conn_not_found in Open vSwitch's lib/conntrack.c).
-# The kernel drops a packet at once if NAT has no free port (ovs_ct_commit in net/openvswitch/conntrack.c).
+# Count the new connections that fail because source NAT has no free port.
+# Match only new connections, so that invalid packets are not counted.
+# Counting NAT failures needs the userspace datapath (conn_not_found in lib/conntrack.c).
+# The kernel drops a packet as soon as NAT fails (ovs_ct_commit in net/openvswitch/conntrack.c).
 _OUT_EXHAUSTED = Template(NAT_OUT_DONE, 120, {ROUTER: Var("router"), f.CT_STATE: (0x01, 0xC1)})
 _OUT_TO_ACTIVE_HOST = Template(NAT_OUT, ANY, _OF_ROUTER, goto=NEXT)
 # Clear in_port, so that Open vSwitch lets a packet leave through the uplink on which it arrived.
@@ -147,9 +144,8 @@ _IN_DONE = Template(NAT_IN_DONE, DEFAULT, {}, goto=ROUTE)
 def _lookup_flows(router: SwitchNat, hop: NatHop) -> Iterator[Flow]:
     """Yield the flows that send a router's outbound packets to source NAT.
 
-    The flows normally match only packets from the gateway's MAC address. If several hosts are connected to
-    the outside LAN, each host sends from its own MAC address. In that case, the flows accept any source MAC
-    address.
+    If several hosts share the outside LAN, the flows accept any source MAC address, because each host uses
+    its own.
     """
     mark, variables = cookie(router.owner), {"network": router.tag, "mac": hop.mac, "port": hop.ofport}
     if router.lan:
@@ -169,8 +165,7 @@ def _address_templates(
 ) -> tuple[Template, ...]:
     """Return the flow templates for a NAT rule that replaces an IP address.
 
-    The templates have two variables: `before` is the address to match, and `after` is its replacement. `mask`
-    is the bit mask for the match.
+    The template variable `before` is the original address, and `after` is the new address.
     """
     address_field, side = (f.IPV4_SRC, "src") if direction is OUTBOUND else (f.IPV4_DST, "dst")
     addresses: Match = {address_field: Var("before") if mask == _ONE_ADDRESS else (Var("before"), mask)}
@@ -192,11 +187,10 @@ def _fill_templates(
 
 
 def _source_nat(router: SwitchNat, pool: Range) -> Iterator[Flow]:
-    """Yield the source NAT flows that map each inside address to a fixed address of the NAT pool.
+    """Yield source NAT flows that always give a client the same pool address (RFC 4787 REQ-2).
 
-    The lowest bits of the inside address select the pool address ("paired" pooling, RFC 4787 REQ-2).
-    Conntrack's 'persistent' flag has the same purpose, but the userspace datapath of Open vSwitch 3.1 ignores
-    it (nat_range_hash in lib/conntrack.c).
+    The lowest bits of the client's address select the pool address. Conntrack's 'persistent' flag is not
+    used, because userspace conntrack ignores it (nat_range_hash in lib/conntrack.c, Open vSwitch 3.1).
     """
     templates = _address_templates(OUTBOUND, ANY, pool.shares - 1, _available_helpers(router))
     mark = cookie(router.owner, SOURCE_RULE)
@@ -280,11 +274,10 @@ def _inbound_flows(router: SwitchNat) -> Iterator[Flow]:
 
 
 def _forward_reply_flows(router: SwitchNat) -> Iterator[Flow]:
-    """Yield the flows that keep a port-forwarded TCP connection alive if its conntrack entry is lost.
+    """Yield the flows that keep a port-forwarded TCP connection alive if conntrack loses it.
 
-    Without the entry, the server's next packet looks like a new outbound connection. The flows set that
-    packet's source to the outside address and port, as the client expects. If several port forwarding rules
-    have the same target, the flows use the first rule.
+    The flows give the server's packets the outside address and port that the client expects. If several rules
+    forward to the same target, the first rule is used.
     """
     seen = set[tuple[int, int, int, int]]()
     for forward in router.forwards:
@@ -400,7 +393,7 @@ class Nat:
             yield from _outbound_flows(router)
             yield from _inbound_flows(router)
             yield from fragment_flows(router)
-        # Standby hosts send packets that need NAT to the active gateway host, which routes them here.
+        # On the active gateway host, route the packets that standby hosts have forwarded for NAT.
         active_routers = {router.tag: router for router in switch.nats if router.host and router.answers}
         for router in active_routers.values():
             yield SEND_TO_ROUTER[4](

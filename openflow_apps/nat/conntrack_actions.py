@@ -12,9 +12,9 @@ from vswitchctl.pipeline.registers import ZONE
 from vswitchctl.pipeline.tables import Table
 
 CLIENT_BITS = 4
-"""The minimum number of source port bits that select a backend server for load balancing.
+"""Load balancing uses at least this many bits of the client's port to choose a server.
 
-The lowest bit of the port is not used, because Linux clients prefer even source ports (__inet_hash_connect in
+The lowest bit is skipped, because Linux prefers even source ports (__inet_hash_connect in
 net/ipv4/inet_hashtables.c).
 """
 
@@ -27,19 +27,17 @@ PORT_FIELDS = {
 
 
 def translate(translation: Action, after: Table, *, commit: bool = True) -> list[Action]:
-    """Return the actions that apply NAT to a packet in its router's conntrack zone.
+    """Return the actions that apply NAT to a packet and then continue in table `after`.
 
-    The actions first clear the conntrack state, so that an "invalid" flag from the earlier ACL check does not
-    affect NAT. `after` is the next OpenFlow table.
+    The conntrack state is cleared first, because the ACL check may have left it "invalid".
     """
     return [ct_clear(), load(ZONE, Var("zone")), ct(ZONE, table=after, commit=commit, translate=translation)]
 
 
 def client_shares(forward: ForwardNat, source_port: f.Field) -> Iterator[tuple[Match, Action, int]]:
-    """Distribute clients across the backend servers of a port forwarding rule.
+    """Distribute clients across the servers of a port forwarding rule, by source port.
 
-    The client's source port selects the server. Yield tuples of (source port match, DNAT action, server
-    port). A server port of 0 means that the destination port is not translated.
+    Yield (match, DNAT action, server port). The server port is 0 if NAT keeps the original port.
     """
     count = len(forward.targets)
     shares = 1 << max(CLIENT_BITS, (count - 1).bit_length()) if count > 1 else 1

@@ -1,17 +1,12 @@
 """Make port forwarding work for fragmented UDP datagrams.
 
-A flow cannot match the UDP port of a fragment, so conntrack first reassembles the datagram. The kernel
-datapath needs no further steps.
+A flow cannot match a fragment's UDP port, so conntrack first reassembles the datagram.
 
-The userspace datapath splits the datagram into fragments again. Only the first fragment can match a port
-forwarding rule. However, conntrack uses the NAT action of the fragment that arrives last (lib/ipf.c and
-miniflow_extract in lib/flow.c of Open vSwitch).
+The userspace datapath then fragments the datagram again. Only the first fragment matches the forwarding rule,
+but conntrack takes the NAT action from the last fragment to arrive (lib/ipf.c, and miniflow_extract in
+lib/flow.c). The flows therefore use two passes, so that the first fragment arrives last.
 
-The fragments therefore pass through table nat_fragments twice. The first pass sends all later fragments to
-conntrack, and the second pass sends the first fragment.
-
-The field pkt_mark identifies the pass. A register cannot be used: the two passes would get different
-recirculation IDs, and reassembly would fail.
+The pass number is stored in pkt_mark. A register would change the recirculation ID and break reassembly.
 """
 
 from __future__ import annotations
@@ -68,8 +63,8 @@ def fragment_flows(router: SwitchNat) -> Iterator[Flow]:
     yield flow(NAT_FRAGMENTS, OTHER_PASS, {**later, f.PKT_MARK: (0, 1)}, cookie=uncounted)
     yield flow(NAT_FRAGMENTS, KNOWN, udp, look_up, cookie=cookie(router.owner, SOURCE_RULE))
 
-    # Apply port forwarding only to the client's packets, and not to replies or related packets.
-    # A reply could match by mistake, because conntrack reports the UDP ports of the original request.
+    # Exclude replies and related packets from port forwarding.
+    # Conntrack reports the request's UDP ports even for a reply, so matching ports is not enough.
     original: Match = {**udp, f.CT_STATE: (0x20, 0x3C), f.CT_NW_PROTO: f.PROTO_UDP}
     for forward in forwards:
         rule = cookie(router.owner, FORWARD_RULE + forward.number)

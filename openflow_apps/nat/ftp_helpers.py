@@ -1,10 +1,7 @@
 """Make FTP and TFTP work through NAT with conntrack helpers (ALGs).
 
-A helper inspects the control connection to learn which data connection it must allow.
-
-The flows attach a helper only to new connections. Linux itself would also attach a helper to an existing
-connection (__ovs_ct_lookup in net/openvswitch/conntrack.c). If a client happened to use source port 21, the
-replies to that client would then be mistaken for FTP.
+Only new connections get a helper. Otherwise, Linux would mistake replies to a client's port 21 for FTP
+(__ovs_ct_lookup in net/openvswitch/conntrack.c).
 """
 
 from __future__ import annotations
@@ -81,10 +78,10 @@ def helper_templates(
 
 
 def related_flows(mark: int) -> Iterator[Flow]:
-    """Yield the flows that apply NAT to related traffic, such as a new FTP data connection.
+    """Yield the flows that apply NAT to related traffic, such as FTP data or ICMP errors.
 
-    Conntrack translates a related connection only if the `ct` action has the commit flag. On the kernel
-    datapath, the same is true for ICMP errors from a client (ovs_ct_nat in net/openvswitch/conntrack.c).
+    The flows use ct(commit), because conntrack may otherwise skip the translation (ovs_ct_nat in
+    net/openvswitch/conntrack.c).
     """
     for _, done, repeated in (OUTBOUND, INBOUND):
         commit = ct(ZONE, table=done, commit=True, translate=translate_as_before())

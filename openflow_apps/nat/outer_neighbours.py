@@ -1,11 +1,7 @@
 """Deliver packets from a NAT router directly to devices in its outside subnet.
 
-By default, the router sends all outbound packets to its next hop. If the destination is in the outside
-subnet, these flows use the destination's own MAC address instead. That address comes from the topology file
-or from ARP.
-
-The switch cannot queue packets while it waits for an ARP reply. Until the reply arrives, the packets go to
-the next hop, which may be able to deliver them.
+A device's MAC address comes from the topology or from ARP. The switch cannot queue packets, so it sends them
+to the router's next hop until the ARP reply arrives.
 """
 
 from __future__ import annotations
@@ -119,10 +115,9 @@ def _subnets(network: RoutedNetwork) -> Iterator[tuple[tuple[int, int], int]]:
 
 
 def _relay_flow(network: RoutedNetwork) -> Flow:
-    """Return the flow that broadcasts ARP replies, so that they reach the bridge that performs NAT.
+    """Return the flow that turns ARP replies to the gateway into broadcasts.
 
-    The replies are addressed to the gateway, and every bridge acts as that gateway. Without this flow, the
-    first bridge would consume them.
+    Otherwise, the first bridge would consume a reply before it reaches the bridge that performs NAT.
     """
     match: Match = {
         NETWORK: network.tag,
@@ -142,7 +137,7 @@ def _network_flows(outer: SwitchRouter, nats: Sequence[SwitchNat]) -> Iterator[F
     (network,) = outer.networks
     mark, hops = cookie(network.owner), [hop for nat in nats for hop in nat.hops]
     # Derive the cookie from the uplink ports, so that changing an uplink flushes the ARP cache.
-    # The switch deletes learned flows if no learn action uses their cookie (delete_learned, ovs-actions(7)).
+    # When the cookie changes, the switch deletes the learned flows (delete_learned, ovs-actions(7)).
     entity = f"{network.owner.entity}/neighbours/{sorted({hop.ofport for hop in hops})}"
     learned = cookie(Owner(network.owner.topology, entity), LEARNED_RULE)
     for subnet, _ in _subnets(network):
@@ -175,7 +170,7 @@ def _router_flows(nat: SwitchNat, router: SwitchRouter, network: RoutedNetwork) 
     for hop in nat.hops:
         match: Match = {NETWORK: nat.tag, f.ETH_DST: hop.mac, f.ETH_TYPE: f.ETH_TYPE_IPV4}
         to_hop = [set_field(f.ETH_SRC, nat.gateway), set_field(f.ETH_DST, hop.onward), _CLEAR_IN_PORT]
-        # A packet to the next hop's own IP address needs no lookup in the outside subnet's ARP cache.
+        # Skip the ARP cache lookup for packets that are addressed to the next hop itself.
         for route in router.routes:
             address, length = route.prefix
             if (route.number, route.mac, length) == (CONNECTED_ROUTE, hop.mac, 32):

@@ -1,8 +1,6 @@
 """The port security app, which blocks spoofed addresses, rogue DHCP servers and rogue routers.
 
-Table port_security checks MAC addresses, ARP and neighbour discovery. Table source_address checks IP source
-addresses. Using two tables keeps the number of flows linear in the number of addresses. Ports without port
-security skip these checks.
+MAC and IP addresses are checked in separate tables, to avoid a flow for every combination.
 """
 
 from __future__ import annotations
@@ -91,8 +89,8 @@ _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
 
-# Detect a DHCP reply by either UDP port, because a rogue server may use one non-standard port.
-# The number after each match is added to the priority, so that overlapping flows never tie.
+# Match the source and destination ports separately, as a rogue DHCP server may change one.
+# Each entry is (match, priority offset), so that overlapping flows have different priorities.
 _DHCP: tuple[tuple[Match, int], ...] = (
     ({**_UDP4, UDP_SRC: DHCP_SERVER}, 0),
     ({**_UDP4, UDP_DST: DHCP_CLIENT}, 1),
@@ -139,14 +137,12 @@ RESERVED_LINK_LOCAL = (
     (LINK_LOCAL[0], _MASK | (1 << 64) - (1 << 32)),
     (LINK_LOCAL[0] | 0xFFFE << 24, _MASK | 0xFFFF << 24),
 )
-"""The link-local addresses that an endpoint must not assign to itself, as (address, mask) pairs.
+"""The link-local addresses that an endpoint must not use, as (address, mask) pairs.
 
-The first pair covers short addresses such as fe80::1, which administrators assign to routers.
+Short addresses such as fe80::1 are reserved for routers. An EUI-64 address is reserved for the owner of its
+MAC address (RFC 4291 appendix A).
 
-The second pair covers EUI-64 addresses, which belong to the owner of a MAC address (RFC 4291 appendix A). A
-separate flow allows the endpoint's own EUI-64 address.
-
-Random addresses (RFC 7217) stay allowed, because Windows, macOS and NetworkManager use them.
+Random addresses (RFC 7217) are allowed, because Windows, macOS and NetworkManager use them.
 """
 
 _SHARED = (*_GUARDS, _UNREADABLE, *_REFUSED)

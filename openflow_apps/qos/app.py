@@ -1,10 +1,9 @@
-"""The QoS app, which limits bit rates and packet rates, sets DSCP values and selects queues.
+"""The QoS app, which enforces rate limits, sets DSCP values and selects queues.
 
-Each limit is an OpenFlow meter that drops excess packets. A flow can have only one meter, so limiting both
-bits and packets needs two tables in each direction. A port without limits needs no flows.
+Each rate limit is an OpenFlow meter. A flow can have only one meter, so limiting both bits and packets takes
+two tables.
 
-Guaranteed rates use queues. The ingress bridge selects a packet's queue, and
-`vswitchctl/features/qos/compile_queues.py` configures the queues.
+Guaranteed rates use queues (see `vswitchctl/features/qos/compile_queues.py`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Limit the rate of packet-ins separately for each tenant of a bridge.
+"""Limit each tenant's rate of packet-ins (packet copies that the switch sends to the daemon).
 
-A packet-in is a copy of a packet that the switch sends to the daemon. Table punt applies the tenant's meter
-to each copy. The meter never drops the original packet.
+The limit drops only the copies, never the original packets.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Storm control, which limits the broadcast, multicast and unknown unicast packets that a port sends.
+"""Storm control, which limits a port's broadcast, multicast and unknown unicast traffic.
 
-Table storm limits broadcast and multicast, and table unknown_storm limits unknown unicast. Each limit is an
-OpenFlow meter that drops excess packets. The QoS app in `app.py` owns both tables.
+Each limit is an OpenFlow meter that drops excess packets.
 """
 
 from __future__ import annotations
@@ -29,9 +28,9 @@ A broadcast also matches the multicast flow, so the broadcast flow has the highe
 BROADCAST = 0xFFFFFFFFFFFF
 
 BROADCAST_SLOT, MULTICAST_SLOT, UNKNOWN_UNICAST_SLOT = 4, 5, 6
-"""The indexes of a port's storm control meters. The rate limits in `app.py` use the indexes 0 to 3.
+"""The indexes of a port's storm control meters. Indexes 0 to 3 are used for rate limits.
 
-An index is encoded in the OpenFlow meter ID, so it must not change.
+Do not change these values, because they are part of the OpenFlow meter IDs.
 """
 
 _STORM_DEFAULT = Template(STORM, DEFAULT, {}, goto=NEXT)

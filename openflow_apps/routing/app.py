@@ -1,10 +1,9 @@
-"""The routing app, which implements distributed routers with longest prefix matching.
+"""The routing app, which implements distributed routers.
 
-Each packet is routed once, on its ingress bridge. A gateway has the same MAC address on every bridge, and
-replies to ARP, neighbour discovery and ping.
+Each packet is routed once, on the first bridge that it enters. A gateway has the same MAC address on every
+bridge.
 
-The switch drops a packet if its TTL expires, if it has no route, or if it exceeds the next network's MTU. If
-the daemon is running, the daemon sends an ICMP error to the sender.
+ICMP errors, such as "time exceeded", are sent only while the daemon is running.
 """
 
 from __future__ import annotations
@@ -135,9 +134,8 @@ _SOLICITED = Template(
     ],
     goto=GATEWAY_ND,
 )
-# Drop a neighbour solicitation if it has no link-layer address option.
-# Duplicate address detection omits the link-layer address option (RFC 4862 section 5.4.2).
-# The switch builds an ND reply by rewriting the request, and cannot add a missing option.
+# Drop solicitations that lack a MAC address option, such as DAD probes (RFC 4862, 5.4.2).
+# An ND reply needs a MAC address option, and the switch cannot add options to a packet.
 _NO_SOURCE = Template(GATEWAY, KNOWN_ADDRESS + 1, {**_SOLICITATION, f.ND_SLL: 0})
 _ADVERTISE = Template(
     GATEWAY_ND,
@@ -269,10 +267,9 @@ def no_route(packet: PacketIn) -> Iterator[PacketOut]:
 
 
 def too_large(packet: PacketIn) -> Iterator[PacketOut]:
-    """Reply with ICMP "fragmentation needed" or "packet too big", and report the next network's MTU.
+    """Reply to an oversized packet with an ICMP error that reports the MTU.
 
-    An IPv4 packet without the DF flag also gets this error, because the switch cannot fragment packets. After
-    the sender has learned the path MTU, the sender fragments its packets itself.
+    The switch cannot fragment packets, so it sends the error even if the DF flag is not set.
     """
     return _send_icmp_error(packet, PACKET_TOO_BIG, packet.register(NEXT_MTU))
 

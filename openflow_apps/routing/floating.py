@@ -1,9 +1,8 @@
-"""Learn the current MAC addresses of virtual IPs, which move between interfaces with VRRP or keepalived.
+"""Learn the MAC addresses of virtual IPs (VRRP) from ARP and neighbour advertisements.
 
-Every bridge that routes into the network learns from gratuitous ARP and from neighbour advertisements. ARP
-and ND replies to the gateway are broadcast, because any of these bridges may have sent the request.
+Replies to the gateway are broadcast, because any bridge may have sent the request.
 
-A bridge learns only the address bindings that the topology allows. Port security blocks forged announcements.
+A bridge learns only the addresses that the topology allows. Port security blocks forged announcements.
 """
 
 from __future__ import annotations
@@ -33,10 +32,9 @@ from vswitchctl.pipeline.tables import (
 )
 
 DECLARED, RANGE = 100, 90
-"""The priorities of the flows that look up the MAC address of a virtual IP (table `floating`).
+"""The priorities of the flows that look up the MAC address of a virtual IP.
 
-`DECLARED` is for a single virtual IP that the topology assigns to an interface. `RANGE` is for a whole range
-of allowed virtual IPs.
+A flow for a single address overrides a flow for an address range.
 """
 
 UNDECLARED = 90
@@ -48,8 +46,7 @@ If no interface has a packet's destination as its fixed IP address, this flow lo
 TO_GATEWAY, ANNOUNCED = 96, 95
 """The priorities of the flows that learn the MAC addresses of virtual IPs.
 
-The flows are in table `gateway`. They override the default flows for frames to a gateway, but not the flows
-that reply to ARP and ND requests.
+They rank above the gateway's default flows, and below its ARP and ND responders.
 """
 
 MAX_LEARNED = 2048
@@ -64,8 +61,7 @@ _BROADCAST = 0xFFFFFFFFFFFF
 class _AddressFields(NamedTuple):
     """The packet fields from which the switch learns the MAC address of a virtual IP.
 
-    `said` is the OpenFlow match for ARP packets or neighbour advertisements. `address` is the field with the
-    IP address, and `mac` is the field with the MAC address.
+    The attribute `said` matches ARP packets or neighbour advertisements.
     """
 
     ethertype: int

@@ -1,10 +1,9 @@
-"""Resolve the MAC addresses of next hops on a physical network with ARP or neighbour discovery.
+"""Find the MAC addresses of next hops on a physical network with ARP or neighbour discovery.
 
-The daemon sends the ARP or ND request. Only the bridge that is connected to the physical network learns the
-real MAC address. All other bridges send their packets to a placeholder MAC address.
+The daemon sends the request, and the bridge with the uplink learns from the reply. Other bridges use a
+placeholder MAC address.
 
-When a learned address becomes stale, the daemon resolves it again. The switch keeps using the stale address
-in the meantime, even if the daemon is not running.
+The switch keeps using a stale address until it is refreshed, even if the daemon is stopped.
 """
 
 from __future__ import annotations
@@ -36,11 +35,9 @@ from vswitchctl.pipeline.tables import (
 )
 
 REACHABLE_TIMEOUT, UNUSED_MAC_TIMEOUT = 30, 14400
-"""The timeouts of a learned MAC address, in seconds.
+"""The seconds until a learned MAC address becomes stale, and until an unused one is deleted.
 
-After `REACHABLE_TIMEOUT`, the next packet triggers a new request (REACHABLE_TIME in RFC 4861 section 10). An
-unused address is deleted after `UNUSED_MAC_TIMEOUT`, which equals the four hours that routers use for their
-ARP caches.
+The first value is REACHABLE_TIME from RFC 4861 section 10. The second is the usual ARP timeout of routers.
 """
 
 UNKNOWN, STALE, REACHABLE = 0, 1, 2
@@ -124,10 +121,9 @@ _ADVERTISEMENT: Match = {
 
 
 def _learning_templates(match: Match, mac: f.Field) -> tuple[Template, Template]:
-    """Return two flow templates that learn a next hop's MAC address from ARP or neighbour discovery.
+    """Return two flow templates that learn a next hop's MAC address from ARP or ND packets.
 
-    The first template learns from packets to the gateway, and then drops them. The second template learns
-    from all other packets, and then forwards them.
+    After learning, packets to the gateway are dropped and all other packets are forwarded.
     """
     to_gateway: Match = {**match, f.ETH_DST: Var("gateway_mac")}
     return (
@@ -206,10 +202,9 @@ def address_words(bits: tuple[Bits, ...], version: int, address: int) -> dict[st
 
 
 def resolve_next_hop(packet: PacketIn) -> Iterator[PacketOut]:
-    """Send an ARP request or a neighbour solicitation to find the MAC address of a next hop.
+    """Send an ARP or ND request from the gateway to find a next hop's MAC address.
 
-    The request has the gateway's source address, and normally leaves through one uplink. If the next hop is a
-    virtual IP, the request is flooded to the whole network.
+    A request for a virtual IP is flooded. Other requests leave through one uplink.
     """
     version = version_of(packet.data)
     if version is None:

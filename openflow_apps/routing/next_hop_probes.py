@@ -41,10 +41,9 @@ _COUNT = {version: Template(GATEWAY, COUNTED, {**_TO_GATEWAY, **reply}) for vers
 
 
 def counting_flows(probes: Iterable[NextHopProbe]) -> Iterator[Flow]:
-    """Return the flows that count how often each next hop replies to ARP or ND probes.
+    """Return the flows that count probe replies from next hops with a static MAC address.
 
-    Only a next hop with a static MAC address gets a flow. The replies of other next hops are already counted
-    by the flows that learn their MAC addresses.
+    For other next hops, the MAC learning flows already count the replies.
     """
     flows = (_counting_flow(probe) for probe in probes if probe.mac)
     return iter({flow.key: flow for flow in flows}.values())

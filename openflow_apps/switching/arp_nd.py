@@ -1,11 +1,10 @@
-"""ARP and ND suppression, which avoids flooding requests for the IP addresses in the topology.
+"""Avoid flooding ARP and ND requests for known IP addresses (ARP and ND suppression).
 
-If the target endpoint is on the same bridge, the bridge replies on its behalf. If the target is on another
-bridge, this bridge cannot know whether the target is running. It therefore forwards the request as unicast.
-Requests for unknown addresses are flooded.
+A bridge replies on behalf of its own endpoints. It cannot tell whether an endpoint on another bridge is
+running, so it forwards that request as unicast.
 
-Tables arp_nd and nd_answer handle only broadcast and multicast requests from the topology's endpoints. A
-unicast request passes unchanged, because its purpose is to test that the target is reachable.
+Only broadcast and multicast requests from endpoints are suppressed. Unicast requests test reachability, so
+they pass unchanged.
 """
 
 from __future__ import annotations
@@ -72,10 +71,9 @@ address that the topology declares.
 def advertisement_fields(flags: int) -> list[Action]:
     """Return the actions that set the flags and the option type of a neighbour advertisement.
 
-    No Linux kernel can set these fields. Open vSwitch refuses a flow that writes a constant to a field that
-    the datapath cannot set (check_actions in ofproto/ofproto-dpif.c, versions 3.1 to 4.0). The actions
-    therefore copy the values from a register with `move`. ovs-vswitchd then writes the fields itself, as it
-    does for ARP.
+    Open vSwitch refuses `set_field` for these fields, because Linux cannot set them (check_actions in
+    ofproto/ofproto-dpif.c, versions 3.1 to 4.0). As a workaround, the actions copy the values from a
+    register.
     """
     return [
         load(SCRATCH, flags),
@@ -117,9 +115,8 @@ _UNICAST_ARP = Template(
 )
 # An ARP probe is flooded, because any endpoint may have to reply to it (RFC 5227 section 2.1.1).
 _PROBE = Template(ARP_ND, MUST_FLOOD, {**_REQUEST, ARP_SPA: 0}, goto=NEXT)
-# To avoid flooding, send a neighbour solicitation straight to its target's MAC address (RFC 6085).
-# Do not change the solicitation's IPv6 destination from multicast to unicast.
-# A reply to a unicast solicitation may omit the target's MAC address (RFC 4861 section 4.4).
+# To avoid flooding, send a neighbour solicitation to its target's MAC address (RFC 6085).
+# Keep the multicast IPv6 destination, or the reply may omit the MAC address (RFC 4861, 4.4).
 _UNICAST_ND = Template(
     ARP_ND,
     KNOWN,
@@ -127,9 +124,8 @@ _UNICAST_ND = Template(
     [set_field(ETH_DST, Var("mac"))],
     goto=NEXT,
 )
-# Flood a neighbour solicitation if it has no link-layer address option.
-# Duplicate address detection omits the link-layer address option (RFC 4862 section 5.4.2).
-# The switch builds an ND reply by rewriting the request, and cannot add a missing option.
+# Flood solicitations that lack a MAC address option, such as DAD probes (RFC 4862, 5.4.2).
+# An ND reply needs a MAC address option, and the switch cannot add options to a packet.
 _NO_SOURCE = Template(ARP_ND, MUST_FLOOD, {**_SOLICITATION, ND_SLL: 0}, goto=NEXT)
 _SOLICITED = Template(
     ARP_ND,

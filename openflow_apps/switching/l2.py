@@ -64,17 +64,16 @@ KNOWN, FLOODED, UNKNOWN, DEFAULT = 100, 90, 10, 0
 """
 
 MAX_PORTS_PER_FLOW = 900
-"""The maximum number of ports to which one flow floods a frame.
+"""The maximum number of output ports in one flow that floods frames.
 
-Each port needs 40 to 72 bytes, and a flow is limited to 64 kB (ofp_header.length). The whole flood is also
-limited, because Open vSwitch stops processing a packet after 4,096 resubmits (ofproto-dpif-xlate.c).
+Each port takes up to 72 bytes, and a flow must fit in 64 kB (ofp_header.length). Even with several flows,
+flooding stops after 4,096 resubmits (ofproto-dpif-xlate.c).
 """
 
 MAX_CACHED_FLOOD_ACTIONS = 1 << 14
-"""The size of the cache for encoded flood actions. Each action sends a frame to one port.
+"""The maximum number of cached OpenFlow actions for flooding.
 
-When a port is added, the flood flows of its network are rebuilt. The cache avoids encoding the actions of the
-existing ports again.
+The cache avoids encoding the actions of all ports again when one port is added.
 """
 
 
@@ -195,10 +194,9 @@ def _flood_action(port: int, by: Table, limited: bool) -> Action:
 
 @cache
 def _copy_layout(by: Table) -> tuple[Layout, frozenset[str]]:
-    """Return a template of the encoded actions that send a flooded frame to one port.
+    """Return a template for the actions that send a flooded frame to one port.
 
-    The port number is the template's only variable. Also return the names of the fields that the actions
-    modify.
+    Also return the names of the fields that the actions modify.
     """
     load_port = load(OUT_PORT, Var("port"))
     return Layout((*load_port.parts, *resubmit(by).parts), ("port",)), load_port.sets
@@ -217,9 +215,8 @@ def _flood_flows(
 ) -> Iterator[Flow]:
     """Yield the flows that flood a network's frames to the ports in `to`.
 
-    `mesh` is the ID of a full mesh of tunnels, or 0 for none. If it is set, the flows match only frames that
-    arrive from that mesh. In that case, `to` must not contain the mesh's tunnels, or hosts would receive
-    duplicates (split horizon).
+    If `mesh` is not 0, match only frames from the tunnel mesh with that ID. To avoid duplicates, `to` must
+    then exclude the tunnels of that mesh (split horizon).
     """
     parts = range(0, max(len(to), 1), MAX_PORTS_PER_FLOW) if mesh else range(0, len(to), MAX_PORTS_PER_FLOW)
     for part, start in enumerate(parts):

@@ -1,13 +1,10 @@
 """The flows that learn the MAC addresses of devices behind uplinks and Linux bridges.
 
-Table l2_learned stores the learned addresses. To prevent loops, a link between two bridges is used for
-learning only if it belongs to the network's spanning tree.
+To prevent loops, bridges learn from each other only along the spanning tree. A learned address never
+overrides an address in the topology.
 
-A device may wrongly use the MAC address of an endpoint in the topology. The switch then keeps forwarding to
-the endpoint, and the commands `macs` and `doctor` report the conflict.
-
-Each port can learn a limited number of addresses in each network, so a MAC flooding attack affects only that
-port. Open vSwitch enforces the limit by counting the flows with the same cookie.
+Each port can learn a limited number of addresses per network, so a MAC flooding attack affects only that
+port.
 """
 
 from __future__ import annotations
@@ -47,8 +44,8 @@ _KNOWN_SOURCE = Template(L2_LEARNING, KNOWN, {NETWORK: Var("network"), ETH_SRC: 
 _LEARN_SOURCE = learn(
     L2_LEARNED,
     priority=UNKNOWN,
-    # An idle timeout would let frames sent to a MAC address keep its entry alive, so use a hard timeout.
     # Only frames from a MAC address may refresh its entry (IEEE 802.1Q section 8.8.3).
+    # Use a hard timeout, because frames to the MAC address would reset an idle timeout.
     hard_timeout=Var("ageing"),
     cookie=Var("learned"),
     limit=Var("limit"),

@@ -93,8 +93,7 @@ _CLASSIFY_RETURNED = Template(
     [push_vlan(), set_vlan(Var("vid")), output(Var("device"))],
 )
 # Drop frames with two VLAN tags, to prevent VLAN hopping attacks.
-# By default, Open vSwitch parses only one VLAN tag (vlan-limit in ovs-vswitchd.conf.db(5)).
-# Open vSwitch reports the type of an inner VLAN tag as the Ethertype, so match on the Ethertype.
+# Open vSwitch sees a second VLAN tag as the Ethertype (vlan-limit in ovs-vswitchd.conf.db(5)).
 _TAGGED_TWICE = [
     Template(CLASSIFY, SPECIAL_FRAME, {IN_PORT: Var("port"), ETH_TYPE: tag}) for tag in ETH_TYPES_VLAN
 ]

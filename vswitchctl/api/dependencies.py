@@ -28,10 +28,9 @@ Waiting requests have a separate limit so that a thread is always available for 
 """
 
 FOR_TENANTS = "__vswitchctl_for_tenants__"
-"""The name of the attribute that marks a route handler as safe for tenants.
+"""The name of the attribute that opens an API route to tenants.
 
-An API token that is restricted to a tenant can use only marked handlers. A marked handler must return only
-that tenant's objects.
+A route with this attribute must return only the objects of the caller's tenant.
 """
 
 T = TypeVar("T")

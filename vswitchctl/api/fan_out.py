@@ -1,7 +1,6 @@
 """Collect a list of objects, such as bridges, from all hosts, and report the hosts that fail.
 
-Only objects that belong to a specific host are collected in this way. A request covers just one host if it
-has `?host=NAME` or comes from another daemon.
+Only one host is queried if the request has `?host=NAME` or comes from another daemon.
 """
 
 from __future__ import annotations
@@ -180,10 +179,9 @@ def located(views: Sequence[V], host: str) -> Sequence[V]:
 
 
 def parsed(reply: Future[Reply], view: type[V]) -> list[V]:
-    """Wait for a host's reply, and parse each line as an instance of the class `view`.
+    """Wait for a host's reply, and parse each line into the model class `view`.
 
-    Raise the error that the host returned, or Unreachable if the host does not reply. Raise InternalError if
-    the host runs a version of vswitchctl with an incompatible reply format.
+    Raise an error if the request failed or the reply has an incompatible format.
     """
     try:
         return [view.model_validate_json(line) for line in reply.result().lines()]
@@ -203,12 +201,10 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
 
 
 def settled(parts: Mapping[str, T | VswitchctlError], own: str) -> tuple[dict[str, T], dict[str, str]]:
-    """Split the hosts' results into successful replies and error messages, both keyed by host name.
+    """Split the hosts' results into replies and error messages, both keyed by host name.
 
-    An object may exist on only one host, so NotFound counts as an error only if every host reports it.
-
-    Raise an error if all hosts fail. Also raise an error if the local host, named by `own`, finds the request
-    invalid.
+    Raise an error if all hosts fail, or if the local host `own` rejects the request. Ignore NotFound from
+    individual hosts, because an object may exist on only one host.
     """
     errors = {host: part for host, part in parts.items() if isinstance(part, VswitchctlError)}
     not_found_hosts = {host for host, error in errors.items() if isinstance(error, NotFound)}

@@ -144,10 +144,9 @@ class _FlowFanOut:
         return page, None
 
     def _query_again(self, host: str, limit: int) -> tuple[list[FlowView], str | None]:
-        """Query a host again with a smaller limit, so that its flows fit into the rest of the page.
+        """Query a host again for fewer flows, so that they fit on the current page.
 
-        Truncating the first reply would not work, because only that host can create the cursor of the next
-        page.
+        The first reply cannot simply be cut short, because its next-page cursor would be wrong.
         """
         if limit == 0:
             return [], cursor_of(host, None)

@@ -1,8 +1,7 @@
-"""ETags and conditional requests with If-Match or If-None-Match (RFC 9110 sections 8.8.3, 13).
+"""ETags and conditional requests (RFC 9110 sections 8.8.3 and 13).
 
-An ETag is the version number (generation) of a topology, such as `"7"`. If a reply contains runtime state,
-its ETag also includes a hash of the reply, such as `"7;0f3a..."`. In a write request, If-Match ignores the
-hash.
+An ETag is a topology's version number, such as `"7"`. Replies with runtime state add a hash, as in
+`"7;0f3a..."`. Writes compare only the version number.
 """
 
 from __future__ import annotations
@@ -80,10 +79,9 @@ class Condition:
         return (self._if_none_match or "").strip() == "*"
 
     def expected(self, host: Host, topology: str) -> int | None:
-        """Return the version number (generation) that the client expects the topology to have.
+        """Return the topology version that the client expects, or None if any version is acceptable.
 
-        Return 0 if the topology must not exist, and None if the request has no precondition. Raise Outdated
-        if the precondition is already known to fail. This method may block.
+        Version 0 means that the topology must not exist. This method may block, and may raise Outdated.
         """
         if self._if_match is None and (self.absent or self._if_none_match is None):
             return 0 if self.absent else None

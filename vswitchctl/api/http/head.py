@@ -6,10 +6,9 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 
 class HeadAsGet:
-    """ASGI middleware that runs a HEAD request as a GET request and discards the reply body.
+    """ASGI middleware that runs a HEAD request as a GET request and sends only the headers.
 
-    This middleware must run before all code that depends on the request method. A streaming reply ends after
-    its headers.
+    It must run before any code that checks the request method.
     """
 
     def __init__(self, app: ASGIApp) -> None:

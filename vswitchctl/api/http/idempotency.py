@@ -1,8 +1,9 @@
-"""Support the Idempotency-Key header, so that a retried write request is executed only once.
+"""Support the Idempotency-Key header, so that a retried write request runs only once.
 
-If a client repeats a request with the same key, the reply is the current state of the original operation.
-Reusing a key for a different request is an error. A refused request is not cached, because it changed nothing
-and a retry may succeed. Keys and operations are stored in memory, and are lost when the daemon exits.
+A retry gets the current state of the original operation. A refused request can run again, because it changed
+nothing.
+
+Each key is valid for only one request, and is forgotten when the daemon exits.
 """
 
 from __future__ import annotations
@@ -59,11 +60,7 @@ READ_ONLY_POST_SUFFIXES: Final = (":plan", ":plan-destroy", ":validate", "/trace
 
 @dataclass
 class _CachedReply:
-    """A cached reply that is sent again when a client retries its request.
-
-    If the request started an operation, `operation` is the ID of that operation. Otherwise, the remaining
-    fields hold the original HTTP response.
-    """
+    """The cached result of a request: either the ID of its operation or its HTTP response."""
 
     operation: str | None = None
     status: int = 0

@@ -25,9 +25,9 @@ A topology document with 10,000 namespaces and their source locations needs abou
 """
 
 MAX_VIEWER_BODY_BYTES = 4 * 2**20
-"""The maximum size in bytes of a request body from a caller with the read-only viewer role.
+"""The maximum size in bytes of a request body from a read-only user (viewer).
 
-Viewers upload topologies only for dry runs. The limit is low because a viewer can start many at once.
+The limit is low, because a viewer can upload many topologies for dry runs at once.
 """
 
 MAX_DISCARDED_BYTES = 2 * MAX_BODY_BYTES
@@ -197,9 +197,7 @@ def _too_large(limit: int, request: Headers) -> HTTPException:
 def unread(request: Headers) -> dict[str, str]:
     """Return the extra headers for a reply that is sent without reading the request body.
 
-    If the request has an `Expect` header, the client will not send the body, so return `Connection: close`.
-
-    Otherwise, the connection must stay open while the server discards the body. Closing it early would cause
-    a TCP reset, and the client would lose the reply (RFC 9112 section 9.6).
+    Close the connection only if the client sent `Expect` and is holding back the body. Closing during an
+    upload would cause a TCP reset and lose the reply (RFC 9112 section 9.6).
     """
     return {"Connection": "close"} if "expect" in request else {}

@@ -1,8 +1,7 @@
-"""Accept API connections, and enforce the connection limits before the TLS handshake.
+"""Accept API connections, enforce the connection limits, and pass the connections to uvicorn.
 
-uvicorn uses one protocol and one TLS context for all its sockets. The servers of asyncio do not limit
-connections, and allow a minute for a handshake. This module therefore accepts connections itself, and then
-passes them to uvicorn's protocol.
+The built-in listeners are not enough. uvicorn cannot configure each socket separately, and asyncio cannot
+limit connections before a slow TLS handshake.
 """
 
 from __future__ import annotations

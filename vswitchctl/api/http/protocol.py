@@ -1,7 +1,6 @@
-"""An HTTP/1.1 protocol with timeouts that disconnect slow clients, as in a slowloris attack.
+"""An HTTP/1.1 protocol that disconnects slow clients, to prevent slowloris attacks.
 
-uvicorn itself only closes connections that are idle between requests. uvicorn would wait forever for headers
-or a body that arrive one byte at a time, and for a client that does not read its reply.
+uvicorn alone would wait forever for a client that sends or reads very slowly.
 """
 
 from __future__ import annotations
@@ -27,10 +26,9 @@ _log = logging.getLogger(__name__)
 
 
 class Step(Enum):
-    """The phase of an HTTP connection. Each phase except WORK has its own timeout.
+    """The phase of an HTTP connection, which determines its timeout.
 
-    In the WORK phase, the application is handling a request or the connection is idle. uvicorn itself closes
-    idle connections.
+    WORK has no timeout. It covers running requests, and idle connections that uvicorn itself closes.
     """
 
     HEAD = auto()
