@@ -21,10 +21,9 @@ class FairQueue(Generic[Item]):
         return self._length
 
     def put(self, share: Hashable, item: Item) -> Item | None:
-        """Add an item to a sender's queue. `share` is the ID of the sender.
+        """Add an item to the queue of the sender `share`.
 
-        If the queues then hold too many items in total, remove and return the oldest item of the longest
-        queue.
+        If the total size limit is exceeded, remove and return the oldest item of the longest queue.
         """
         self._queues.setdefault(share, deque()).append(item)
         self._length += 1

@@ -1,12 +1,8 @@
-"""The plug-in interface through which network features, such as NAT, extend vswitchctl.
+"""The plug-in interface for network features, such as NAT.
 
-A feature is a folder in `vswitchctl/features/`, and needs no registration. Each core component ("engine")
-looks for a fixed file name in that folder. For example, the validator loads `checks.py`, and the compiler
-loads `compile.py`. Each file defines `HOOKS`, an instance of the component's subclass of `Hooks`. All files
-are optional, and docs/design/features.md lists their names.
-
-The files are imported on first use. For example, `vswitchctl validate` does not import `runtime.py` and its
-drivers.
+Each folder in `vswitchctl/features/` is a feature. It contains optional files with fixed names, such as
+`checks.py` for the validator (see docs/design/features.md). Each file exports its callbacks as `HOOKS`, and
+is imported on first use.
 """
 
 from __future__ import annotations
@@ -67,8 +63,7 @@ _loaded_hooks: dict[type[Hooks], Mapping[str, Any]] = {}
 def load_hooks(hooks_class: type[EngineHooks]) -> Mapping[str, EngineHooks]:
     """Return every feature's hooks of the given class, keyed and sorted by feature name.
 
-    Do not call this function at import time from the component that defines `hooks_class`. The features
-    import that component, so the import would be circular.
+    To avoid a circular import, do not call this while the module of `hooks_class` is being imported.
     """
     if hooks_class not in _loaded_hooks:
         _loaded_hooks[hooks_class] = {

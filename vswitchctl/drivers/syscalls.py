@@ -26,10 +26,10 @@ def check_result(result: int, call: str) -> int:
 
 
 def setns(descriptor: int, kinds: int = CLONE_NEWNET) -> None:
-    """Move the calling thread into existing namespaces.
+    """Move the calling thread into the namespaces of a namespace file or pidfd.
 
-    `descriptor` is an open namespace file or a pidfd. A process with several threads cannot enter a mount
-    namespace. Entering a PID namespace affects only child processes.
+    Only a single-threaded process can enter a mount namespace. A PID namespace applies only to child
+    processes.
     """
     check_result(LIBC.setns(descriptor, kinds), "setns")
 

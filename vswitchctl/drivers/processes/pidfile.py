@@ -20,9 +20,7 @@ SIGKILL_TIMEOUT: Final = scaled(10.0)
 def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
     """Return the PID from a pidfile, or None if the program is no longer running.
 
-    An unrelated process may have reused the PID, so the process's command line is checked too.
-
-    The pidfile and /proc are read relative to the directory `root`.
+    PIDs can be reused, so this function also checks the process's command line.
     """
     try:
         pid = int((root / pidfile.relative_to("/")).read_text())

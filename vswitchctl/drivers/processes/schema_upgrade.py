@@ -24,13 +24,10 @@ ROLE_CHECK_TIMEOUT = 2.0
 
 
 def convert_served(remote: str, schema_file: Path, file: Path) -> tuple[str, str]:
-    """Upgrade a running database to the schema in `schema_file`, if that schema is newer.
+    """Back up a running database and upgrade its schema, if `schema_file` is newer.
 
-    A backup is first written next to the database file. Return the database's previous schema version and the
-    version in `schema_file`.
-
-    Raises UserError if the database is too new for this release. Raises Unreachable if the server does not
-    reply or the cluster has no quorum.
+    Return (database's original version, file's version). Raise UserError if the database is too new, and
+    Unreachable if it is down or has no quorum.
     """
     schema = json.loads(schema_file.read_text(encoding="utf-8"))
     wanted, served_schema = str(schema["version"]), read_schema(remote, DATABASE)

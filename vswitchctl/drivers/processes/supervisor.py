@@ -1,7 +1,6 @@
-"""Restart ovsdb-server and ovs-vswitchd when they exit, with a growing delay after repeated failures.
+"""Restart ovsdb-server and ovs-vswitchd when they exit, with a growing delay between attempts.
 
-The option --monitor of Open vSwitch is not enough. It does not restart a process that was killed, for example
-by the kernel's out-of-memory killer (ovs-vswitchd(8)).
+Open vSwitch's own --monitor option does not restart a killed process (ovs-vswitchd(8)).
 """
 
 from __future__ import annotations
@@ -72,10 +71,9 @@ class Supervisor:
             last_start = time.monotonic()
 
     def _start(self, known: str, failed: frozenset[str]) -> tuple[str, frozenset[str]]:
-        """Try once to start the supervised processes that are not running.
+        """Try to start the stopped processes, and return (error message, names of failed processes).
 
-        Return an error message and the names of the failed processes, or empty values on success. `known` and
-        `failed` are the results of the previous call. They prevent the same error from being logged twice.
+        Pass in the previous result, so that the same error is not logged twice.
         """
         try:
             self._servers.start(lambda daemon: None if known else self._record_restart(daemon))

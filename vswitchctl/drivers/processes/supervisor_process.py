@@ -1,7 +1,6 @@
-"""Run the supervisor, a process that restarts ovsdb-server and ovs-vswitchd if they exit.
+"""Run the supervisor, which restarts the Open vSwitch processes that `vswitchctl up` started.
 
-The supervisor watches only the processes that `vswitchctl up` started. It is separate from the vswitchctl
-daemon, so that Open vSwitch keeps running when the daemon exits.
+The supervisor is a separate process, so it keeps working if the vswitchctl daemon exits.
 """
 
 from __future__ import annotations

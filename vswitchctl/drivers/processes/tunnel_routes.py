@@ -1,16 +1,13 @@
-"""Manage the routes that the userspace datapath needs to reach remote tunnel endpoints.
+"""Manage the tunnel routes of the userspace datapath.
 
-ovs-vswitchd has its own routing table, which is lost on a restart. It imports the kernel's routes, but those
-point to a NIC. Tunnels need routes that point to a bridge.
+Tunnels need routes through a bridge, but the kernel's routes point to a NIC. This module adds the routes to
+ovs-vswitchd, which forgets them when it restarts.
 
-Deleting a route from a bridge interrupts the bridge's tunnels until another route is added (rt_entry_delete__
-and ovs_router_insert__ in lib/ovs-router.c). If a datapath flow is revalidated in the meantime, it drops
-incoming tunnel packets until its next revalidation. Every update of a bridge must therefore end by adding a
-route.
+Always end an update by adding a route. Deleting a route breaks the bridge's tunnels until a route is added
+(rt_entry_delete__ and ovs_router_insert__ in lib/ovs-router.c).
 
-An underlay bridge must also have no kernel routes, not even the local route for its own address. ovs-vswitchd
-deletes and reimports the kernel's routes whenever any network device changes (route_table_reset in
-lib/route-table.c). Each of these deletions would interrupt the tunnels.
+An underlay bridge must have no kernel routes, not even a local route. ovs-vswitchd would delete and reload
+them whenever any device changes (route_table_reset in lib/route-table.c).
 """
 
 from __future__ import annotations
@@ -44,10 +41,9 @@ class TunnelRoutes:
         self._appctl = appctl
 
     def read(self) -> Mapping[str, frozenset[RouteSpec]]:
-        """Return the routes in ovs-vswitchd, grouped by output device.
+        """Return the routes in ovs-vswitchd by device. The result is empty if it does not reply.
 
-        Local routes from the kernel are included, so that the caller can check that a bridge has none. If
-        ovs-vswitchd does not reply, assume that it is stopped and return no routes.
+        The kernel's local routes are included, so that the caller can detect unwanted ones.
         """
         try:
             lines = self._appctl("ovs/route/show").splitlines()
@@ -77,9 +73,9 @@ class TunnelRoutes:
         ]
         if not adding:
             return self._run(deleting)
-        # ovs-vswitchd must process the deletion of kernel routes before this code adds new routes.
-        # ovs-vswitchd checks for kernel changes between two control connections (vswitchd/ovs-vswitchd.c).
-        # If there are no routes to delete, send a dummy 'version' command to force a separate connection.
+        # Let ovs-vswitchd notice deleted kernel routes before adding new routes.
+        # ovs-vswitchd reads kernel changes between control connections (vswitchd/ovs-vswitchd.c).
+        # Always open two connections, even if the first only runs the harmless 'version' command.
         return self._run(deleting or [("version",)]) or self._run(adding)
 
     def _run(self, commands: Sequence[Sequence[str]]) -> str:

@@ -16,8 +16,7 @@ from vswitchctl.time_scale import scaled
 REPLY_TIMEOUT = scaled(30.0)
 """The timeout for a reply from ovs-vswitchd, in seconds.
 
-The timeout is long because ovs-vswitchd replies only once per iteration of its main loop. In addition, each
-`ofproto/trace` command in a batch takes several milliseconds.
+A reply can be slow if the main loop is busy or if many packets are traced at once.
 """
 
 MAX_READ_BYTES = 1 << 16
@@ -55,10 +54,9 @@ class Unixctl:
         return reply
 
     def lines(self, command: str, *arguments: str) -> list[str]:
-        """Run a command whose output may have ten thousand lines, and return the lines.
+        """Run a command with a long output, and return the lines. Raise UserError or Unreachable.
 
-        This method splits the raw reply directly. Decoding the JSON string first would take twice as long.
-        Raises UserError and Unreachable.
+        This method skips JSON decoding if possible, which halves its run time.
         """
         request = json.dumps({"id": 0, "method": command, "params": arguments}).encode()
         reply = bytearray()

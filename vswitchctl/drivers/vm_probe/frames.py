@@ -1,7 +1,6 @@
 """Build ARP and ICMPv6 probes for VMs, and read the VMs' addresses from the replies.
 
-A probe must not look like an address conflict to a VM. A probe must also not change the VM's cache entry for
-a real neighbour.
+Probes must not trigger address conflict detection or overwrite a VM's neighbour cache entries.
 """
 
 from __future__ import annotations
@@ -51,13 +50,10 @@ def unicast_probe(mac: str, tag: int, address: str) -> bytes:
 
 @lru_cache(maxsize=1024)
 def broadcast_probes(mac: str, tag: int, address: str) -> tuple[bytes, ...]:
-    """Return broadcast or multicast probes for a NIC that did not reply to a unicast probe.
+    """Return broadcast or multicast probes, which reach a NIC even if its MAC address has changed.
 
-    These probes reach the NIC even if it has an unexpected MAC address.
-
-    IPv4 uses two probes. The first is an ARP probe that appears to come from the NIC's own MAC address. Some
-    operating systems ignore that probe, so the second is an ordinary ARP request. To avoid an address
-    conflict, the request comes from the subnet's network address, such as 10.1.0.0.
+    Some systems ignore ARP probes, so IPv4 also uses a normal ARP request. That request comes from the
+    network address (such as 10.1.0.0) to avoid address conflicts.
     """
     interface = ip_interface(address)
     target = str(interface.ip)

@@ -39,10 +39,9 @@ class ProbeTarget:
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The IP and MAC addresses that the probed VMs use.
+    """The addresses of the probed VMs, as {TAP device: {IP address: MAC address}}.
 
-    `senders` has the form {TAP device: {IP address: MAC address}}. `is_complete` is False if the host was
-    overloaded and may have dropped replies.
+    `is_complete` is False if the host may have dropped replies.
     """
 
     senders: dict[str, dict[str, str]]

@@ -142,8 +142,7 @@ def _check_rule(subject: Subject, rule: Rule, path: Path) -> Iterator[Issue]:
 def interfaces(subject: Subject) -> Iterator[Issue]:
     """Check that the ACLs of each interface can be enforced.
 
-    The interface must be linked to an Open vSwitch bridge. A rule must not refer to a tenant that the
-    interface cannot reach. Stateless rules must come before stateful rules.
+    For example, the interface must be linked to an Open vSwitch bridge.
     """
     if subject.changed_policy is not None:
         yield from _users_of_changed_acls(subject, subject.changed_policy)
@@ -277,10 +276,9 @@ def _check_stateless_first(subject: Subject, placed: PlacedInterface, path: Path
 
 
 def check_routed_peers(subject: Subject) -> Iterator[Issue]:
-    """Report ACL rules that would have to match routed packets by MAC address.
+    """Report ACL rules that refer to a routed interface without a declared IP address.
 
-    If an interface has no declared IP address, a rule identifies it by its MAC address. This fails in a
-    routed network, because the router rewrites MAC addresses.
+    These rules would have to match the MAC address, which routers rewrite.
     """
     routers = subject.routers
     # Remember the valid sources and destinations, so that a large group is not checked for every rule.

@@ -70,9 +70,8 @@ class AclSets:
     ) -> tuple[AclSet, ...]:
         """Compile each list of ACLs, such as [web, ssh], into one rule set.
 
-        `numbers` maps each ACL list to its rule set ID. The rule sets are returned in the same order.
-        `places` holds the sequence number of each rule. `numbers` and `places` must be up to date with
-        `topology`.
+        `numbers` gives the IDs and order of the rule sets, and `places` gives the rules' sequence numbers.
+        Both must match the current topology.
         """
         layout = topology.name, topology.nodes, topology.networks
         layout_changed = not same(self._layout, layout)

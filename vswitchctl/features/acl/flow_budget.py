@@ -31,8 +31,7 @@ MAX_ACL_FLOWS = 1_000_000
 class AclCost:
     """The number of OpenFlow flows that each rule of an ACL needs on a bridge.
 
-    The flows are repeated for each distinct list of ACLs. For example, if one interface uses [web] and
-    another uses [web, ssh], the bridge holds the flows of 'web' twice.
+    An ACL that appears in two different lists, such as [web] and [web, ssh], needs its flows twice.
     """
 
     name: str
@@ -46,11 +45,7 @@ class AclCost:
 def rule_cost(rule: AclRule, peer_families: Counter[int]) -> int:
     """Return the number of OpenFlow flows that an ACL rule needs.
 
-    A rule with m addresses and n ports needs m + n `conjunction` flows, plus one flow that allows or denies
-    the packet. Logging new connections triples the number of allow or deny flows.
-
-    `peer_families` holds the number of addresses of each type. Its keys are 4 for IPv4, 6 for IPv6 and 0 for
-    MAC addresses.
+    `peer_families` counts the rule's addresses by type: 4 for IPv4, 6 for IPv6 and 0 for MAC.
     """
     verdicts = 3 if rule.logs_opening else 1
     flows, conjunctive = 0, False

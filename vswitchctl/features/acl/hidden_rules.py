@@ -1,8 +1,6 @@
-"""Find shadowed ACL rules. A rule is shadowed (hidden) if earlier rules match all of its traffic.
+"""Find shadowed ACL rules, which never apply because earlier rules match all of their traffic.
 
-For each rule, the search looks for a packet that matches the rule but no earlier rule. The first sample
-packet usually succeeds. If an earlier rule matches the sample, the next sample is chosen from outside that
-earlier rule. The rule is shadowed if no packets remain to be tried.
+The search subtracts the traffic of earlier rules from each rule. If nothing is left, the rule is shadowed.
 """
 
 from __future__ import annotations
@@ -46,10 +44,9 @@ class SearchLimitReached(Exception):
 
 
 class _AclIndex:
-    """An index that finds the ACL rules that match a packet.
+    """Finds the rules of an ACL that match a packet, for one direction and IP version.
 
-    Each index covers one ACL, one direction and one IP version. Sets of rules are bitmaps, in which bit n
-    represents the rule at position n.
+    Results are bitmaps, in which bit n stands for rule n.
     """
 
     def __init__(self, rules: Sequence[Rule], direction: str, version: int, peers: PeerAddresses) -> None:
@@ -128,8 +125,8 @@ class _Search:
             )
             if earlier_id is None:
                 return None
-            # As a shortcut, also test a sample packet with the rule's highest address and highest port.
-            # If a sample packet gets past all earlier rules, the rule is not shadowed.
+            # As a shortcut, test one packet with the rule's highest address and port.
+            # One packet that no earlier rule matches proves that the rule is reachable.
             last_packet = open_peers[-1][1], open_services[-1][1]
             if not covering and self._first_match(rule_id, earlier_acls, version, *last_packet) is None:
                 return None
@@ -165,12 +162,9 @@ class _Search:
 
 
 def hidden_rules(topology: Topology, acl_lists: Iterable[tuple[str, ...]]) -> Iterator[HiddenRule]:
-    """Yield the ACL rules that never apply because earlier rules match all of their traffic.
+    """Yield the ACL rules that are shadowed by earlier rules wherever their ACL is used.
 
-    The topology must be valid. `acl_lists` holds the ACL names of each interface and port group. A rule is
-    reported only if it is shadowed everywhere that its ACL is used.
-
-    Raise SearchLimitReached if the search needs too many steps.
+    The topology must be valid. Raise SearchLimitReached if the search needs too many steps.
     """
     predecessors = defaultdict[str, dict[tuple[str, ...], None]](dict)
     for acl_list in dict.fromkeys(acl_lists):

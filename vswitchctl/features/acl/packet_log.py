@@ -1,8 +1,7 @@
-"""Write the packets that match a logging ACL rule to the daemon's log and to the event journal.
+"""Log packets for the ACL rules that have logging enabled.
 
-The switch sends a copy of each such packet to the daemon (`Opcode.LOG`), together with the rule's cookie. The
-copies count against the packet-in limit of the packet's tenant. This module limits the rate of log lines for
-each rule and tenant, and counts the suppressed lines.
+The switch copies the packets to the daemon, within the tenant's packet-in limit. The daemon writes them to
+its log and event journal, with a rate limit for each rule and tenant.
 """
 
 from __future__ import annotations
@@ -43,8 +42,7 @@ class _LoggingRule:
 class _TokenBucket:
     """A token bucket (RFC 2697) that limits the rate of log lines.
 
-    The burst size is one second's worth of lines. `left_out` counts the lines that were suppressed since the
-    last line was written.
+    `left_out` counts the lines suppressed since the last written line.
     """
 
     def __init__(self, now: float) -> None:
@@ -66,8 +64,8 @@ class _TokenBucket:
 class AclLog:
     """Logs the packets that match ACL rules. The class is thread-safe.
 
-    The callback `read` returns the stored topologies. Changes are detected by object identity, so `read` must
-    return a new object only after a change. `clock` provides the time in seconds for rate limiting.
+    `read` returns the stored topologies. For caching to work, it must return the same object until they
+    change.
     """
 
     def __init__(
@@ -96,10 +94,9 @@ class AclLog:
         return ()
 
     def lines(self, after: int = 0, timeout: float = 0.0) -> tuple[AclLogLine, ...]:
-        """Return the ACL log lines whose sequence number is above `after`.
+        """Return the ACL log lines after line number `after`, waiting up to `timeout` seconds.
 
-        Wait up to `timeout` seconds for a new line. If `after` is above the latest sequence number, return
-        all lines, because a restart of the daemon resets the numbering.
+        If that line does not exist yet, assume that the daemon has restarted and return all lines.
         """
         if after > self._last:
             after = 0

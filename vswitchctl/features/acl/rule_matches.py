@@ -1,7 +1,6 @@
-"""Convert the match conditions of ACL rules to integer ranges, so that rules can be compared.
+"""Convert ACL rules to integer ranges, so that rules can be compared.
 
-For each IP version, a rule has two sets of ranges. The "peers" are its remote addresses. The "services" are
-its protocols with their ports or ICMP types, such as TCP port 80. A packet must match both sets.
+A rule has ranges for its remote addresses ("peers") and for its protocols and ports ("services").
 """
 
 from __future__ import annotations
@@ -23,10 +22,7 @@ Ranges = tuple[tuple[int, int], ...]
 """Sorted ranges that do not overlap. Each range is a pair of its first and its last number."""
 
 FRAGMENT: Final = 1 << 16
-"""The offset that distinguishes fragments from whole packets when ACL rules are compared.
-
-For example, a fragment for port 53 is represented as FRAGMENT + 53.
-"""
+"""The offset that is added to a port number to represent fragmented packets to that port."""
 
 SERVICES_PER_PROTOCOL: Final = 2 * FRAGMENT
 
@@ -36,9 +32,9 @@ SYMBOLS: Final = 1 << 128
 ALL_PEERS: Final[Ranges] = ((0, 2 * SYMBOLS),)
 
 MAX_ADDRESSES: Final = 200_000
-"""A soft limit on the number of IP addresses that the search for shadowed ACL rules looks up.
+"""The approximate maximum number of IP addresses to look up when comparing ACL rules.
 
-Once the limit is reached, the search compares groups and networks only by name.
+Beyond this limit, groups and networks are compared only by name.
 """
 
 _first, _last = itemgetter(0), itemgetter(1)
@@ -56,9 +52,9 @@ def merge(ranges: Iterable[tuple[int, int]]) -> Ranges:
 
 
 def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
-    """Return the intersection of `ranges` and `cover`, the rest of `ranges`, and a cost estimate.
+    """Split `ranges` into the parts inside and outside `cover`.
 
-    The caller adds up the cost estimates to limit its run time.
+    Also return an estimate of the work done, so that the caller can limit its run time.
     """
     if ranges is cover or cover is ALL_PEERS:
         return ranges, (), 1
@@ -76,7 +72,7 @@ def split(ranges: Ranges, cover: Ranges) -> tuple[Ranges, Ranges, int]:
             position = high + 1
         if position <= last:
             outside.append((position, last))
-    # Estimate the work done: one step for each new range, and one step for every 100 copied ranges.
+    # Estimate the work done. Copying 100 ranges counts as much as creating one range.
     steps = 1 + len(inside) + len(outside) + len(ranges) // 100
     return tuple(inside), (*ranges[:start], *outside, *ranges[stop:]), steps
 
@@ -100,17 +96,16 @@ def _services(
     values = spans(ports if icmp_type is None else (icmp_type,))
     if not values:
         return ((base, base + SERVICES_PER_PROTOCOL - 1),)
-    # Only stateful rules can match a fragmented packet by port or ICMP type.
-    # The switch needs conntrack to find a fragment's TCP or UDP port (see openflow_apps/acl/app.py).
+    # Include fragments only for stateful rules, because only conntrack knows a fragment's port.
+    # See openflow_apps/acl/app.py for how ACLs handle fragments.
     offsets = (base, base + FRAGMENT) if stateful else (base,)
     return merge((offset + first, offset + last) for offset in offsets for first, last in values)
 
 
 class PeerAddresses:
-    """Resolves the sources and destinations ("peers") of ACL rules to IPv4 or IPv6 addresses.
+    """Resolves the sources and destinations ("peers") of ACL rules to IP addresses.
 
-    An interface's IP address may be unknown, for example with `ip: auto`. A placeholder number ("symbol")
-    then represents the address. Placeholders are larger than all real addresses.
+    An unknown address, as with `ip: auto`, gets a placeholder number above all real addresses.
     """
 
     def __init__(self, topology: Topology, version: int) -> None:
@@ -123,10 +118,7 @@ class PeerAddresses:
         self._matched: list[Ranges] = []
         self._alternatives: list[tuple[Ranges, ...]] = []
         self._by_size = defaultdict[int, dict[int, list[int]]](dict)
-        """An index that finds the ACL sources and destinations ("peers") that contain an IP prefix.
-
-        It has the form {number of addresses in the prefix: {first address: peer IDs}}.
-        """
+        """The IDs of ACL sources and destinations by IP prefix, as {size: {first address: IDs}}."""
         self._containing: dict[int, frozenset[int]] = {}
         self.steps = 0
         """A counter that estimates the work spent on address lookups. The caller reads and resets it."""
@@ -146,11 +138,10 @@ class PeerAddresses:
         return self._matched[peer_number]
 
     def alternatives(self, peer_number: int) -> tuple[Ranges, ...]:
-        """Return one or two representations of an ACL source or destination as address ranges.
+        """Return up to two ways to express an ACL source or destination as address ranges.
 
-        The first represents each unknown IP address by a placeholder number. The second uses the whole subnet
-        of that address instead, and is omitted if it equals the first. To shadow a rule, earlier rules need
-        to cover only one representation.
+        An unknown IP address can be expressed as a placeholder or as its whole subnet. A rule is shadowed if
+        earlier rules cover either form.
         """
         return self._alternatives[peer_number]
 
@@ -181,11 +172,9 @@ class PeerAddresses:
             self._by_size[last - first + 1].setdefault(first, []).append(number)
 
     def _prefixes(self, peer: Peer) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-        """Yield (exact range, enclosing range) for each address of an ACL source or destination.
+        """Yield a pair of ranges for each address of an ACL source or destination.
 
-        For a known IP prefix, both ranges are the prefix. For an unknown address, the exact range is a
-        placeholder number and the enclosing range is the subnet. If the subnet is also unknown, both ranges
-        are the placeholder.
+        The two ranges are normally equal. An unknown address in a known subnet yields (placeholder, subnet).
         """
         topology = self._topology
         subnets = [peer.cidr] if peer.cidr is not None else []
@@ -210,10 +199,7 @@ class PeerAddresses:
         yield from ((prefix, prefix) for prefix in self._ranges(subnets))
 
     def _joining(self, symbol: tuple[int, int], name: str) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-        """Return a (symbol, subnet) pair for each subnet of a libvirt VM's network.
-
-        The VM's IP address is not known yet, so the placeholder number `symbol` represents it.
-        """
+        """Pair the placeholder for a VM's unknown IP address with each subnet of the VM's network."""
         subnets = self._topology.networks[name.partition("/")[0]].subnets
         return [(symbol, pool) for pool in self._ranges(subnets)] if subnets else [(symbol, symbol)]
 

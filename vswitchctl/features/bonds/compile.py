@@ -1,11 +1,7 @@
 """Compile each bonded uplink into a separate Open vSwitch bridge.
 
-A bond needs its own bridge because bonding works only with the NORMAL action (output_normal and is_admissible
-in ofproto/ofproto-dpif-xlate.c). Other OpenFlow actions treat the members as independent ports. On the bond's
-bridge, Open vSwitch handles member selection, duplicate frames, LACP and failover announcements.
-
-A patch port connects the bond's bridge to the topology's bridge. The extra bridge does not slow down
-forwarding, because the datapath merges the flows of both bridges.
+A bond needs its own bridge because it works only with the NORMAL action (output_normal and is_admissible in
+ofproto/ofproto-dpif-xlate.c). A patch port connects it to the main bridge, at no cost in forwarding speed.
 """
 
 from __future__ import annotations
@@ -23,14 +19,12 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.model.topology import Bond, device_name
 
 MAC_AGEING: Final = {"active-backup": 300, "balance-slb": 30, "balance-tcp": 300}
-"""The MAC ageing time of a bond's bridge for each bond mode, in seconds.
+"""The MAC ageing time in seconds for each bond mode.
 
-Most modes use a long time, because Open vSwitch can announce a MAC address after a failover only if the
-address has not expired.
+A long time is usually best, because expired addresses are not announced after a failover.
 
-The mode balance-slb uses a short time. In this mode, the bond drops incoming frames whose source MAC address
-was learned locally, except gratuitous ARP. After a VM migrates, its old host may therefore drop the VM's
-frames until the address expires.
+balance-slb needs a short time. After a VM migrates away, this mode may drop the VM's frames until its MAC
+address expires.
 """
 
 
@@ -43,10 +37,9 @@ def add_bond(
     node: Owner,
     link: Owner,
 ) -> None:
-    """Add a bond to the desired state, together with its own bridge and a pair of patch ports.
+    """Add a bond, its bridge and a pair of patch ports to the desired state.
 
-    `members` lists the NICs to bond, and must not include a NIC that the host itself uses. `node` and `link`
-    identify the uplink's entries in the topology file.
+    `members` must not include a NIC that the host itself uses.
     """
     mode = bond.mode
     peer = PortKey(ports.bridge, device_name(node.topology, ports.patch.bridge, node.entity))

@@ -27,8 +27,7 @@ NEGOTIATION_TIMEOUT: Final = scaled(4.0)
 class LacpNegotiations(Watcher):
     """Records when each bond member's link came up, so that health checks can wait for LACP.
 
-    The times are updated after each reconcile pass. This is sufficient, because every link change starts a
-    pass.
+    No polling is needed, because the reconcile loop reports every link change.
     """
 
     def __init__(self, loop: LoopHandle) -> None:
@@ -44,10 +43,9 @@ class LacpNegotiations(Watcher):
         )
 
     def record(self, bonds: Mapping[PortKey, BondState]) -> None:
-        """Record the time at which each bond member began to wait for an LACP partner.
+        """Record when each bond member's link came up, which starts its grace period for LACP.
 
-        The grace period for negotiation starts only when the link comes up. Losing the partner later counts
-        as a failure immediately.
+        A member that later loses its LACP partner gets no new grace period.
         """
         now = time.monotonic()
         with self._lock:

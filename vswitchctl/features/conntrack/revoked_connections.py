@@ -1,11 +1,9 @@
-"""End the open connections that the ACLs or NAT rules no longer allow after a topology change.
+"""End the open connections that the ACLs or NAT rules no longer allow.
 
-The switch applies new ACLs to a connection when the client sends its next packet (`openflow_apps/acl/`). A
-TCP client soon sends an ACK, but a UDP client can receive data without ever sending again. This module
-therefore finds the forbidden UDP connections, and marks them as blocked in ct_mark.
+The switch checks a connection again only when the client sends a packet. A UDP client may never do so, so
+this module blocks forbidden UDP connections directly.
 
-The module also deletes connections whose NAT translation is outdated (see
-`features/nat/outdated_connections.py`).
+For NAT, see `features/nat/outdated_connections.py`.
 """
 
 from __future__ import annotations
@@ -77,10 +75,9 @@ def find_tightened_zones(before: Topology | None, now: Topology, zones: ZonesByA
 
 
 def _peer_sections(topology: Topology) -> tuple[object, ...]:
-    """Return a topology's groups, networks and nodes, which define the addresses in ACL rules.
+    """Return the sections of a topology that determine which addresses its ACL rules match.
 
-    The caller compares the results for two versions of a topology. This is fast, because both versions share
-    the objects that have not changed.
+    Comparing two results is fast, because unchanged objects are shared.
     """
     return topology.groups, topology.networks, topology.nodes
 
@@ -115,8 +112,7 @@ def find_revoked_connections(
 def _has_mac_peers(topology: Topology, acls: Acls) -> bool:
     """Check whether any rule of the given ACLs matches on a MAC address.
 
-    A rule uses a MAC address for an interface that has no IP address. Conntrack stores no MAC addresses, so
-    existing connections cannot be checked against the rule.
+    These rules cannot be applied to conntrack entries, which contain no MAC addresses.
     """
     for rule in (rule for acl in acls for rule in topology.acls[acl]):
         interfaces = map(topology.interface, peer_ends(topology, rule.peer))
@@ -221,10 +217,9 @@ def _has_joining_peers(topology: Topology) -> bool:
 
 
 def _versions(last: Pass) -> dict[str, tuple[int, tuple[Member, ...]]]:
-    """Return the version of each successfully applied topology, keyed by topology name.
+    """Return the version of each successfully applied topology, keyed by name.
 
-    A version consists of the topology's generation number and its VM NICs. It therefore changes after an
-    edit, and when a VM joins or leaves a network.
+    The version changes after an edit, and when a VM joins or leaves a network.
     """
     return {
         name: (outcome.generation, outcome.members)

@@ -18,10 +18,9 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 10.0
-"""The interval in seconds at which the daemon reapplies conntrack's minimum fragment size.
+"""The interval in seconds at which conntrack's minimum fragment size is set again.
 
-ovs-vswitchd loses the setting when it restarts. A timer is needed because the daemon can miss a restart, for
-example if ovs-ctl restores the flows.
+ovs-vswitchd loses the setting when it restarts, and vswitchctl does not notice every restart.
 """
 
 

@@ -25,8 +25,7 @@ TRANSFER_PATH = "/api/v1/connections/leaving"
 MAX_READINGS = 64
 """The maximum number of conntrack snapshots that a host caches for migrating VMs.
 
-A snapshot records the entries of one interface that the host has already sent. With a snapshot, the next
-transfer contains only the changes instead of all entries.
+A snapshot lets the host send only the entries that have changed since the last transfer.
 """
 
 
@@ -81,10 +80,10 @@ class ConnectionSender:
         self._readings: OrderedDict[str, frozenset[str]] = OrderedDict()
 
     def leaving(self, topology: str, interface: str, since: str) -> Leaving:
-        """Return the conntrack entries of an interface with ACLs, for its migration to another host.
+        """Return the conntrack entries of an interface that is migrating to another host.
 
-        If `since` is the ID of an earlier reply, return only the changes since that reply. Pass '' to get all
-        entries. Raise NotFound for an unknown interface, and Unreachable if the entries cannot be read.
+        To get only the changes, set `since` to the ID of an earlier reply. Raise NotFound or Unreachable on
+        failure.
         """
         stored, table = self._read().get(topology), connection_table(self._loop, self._appctl)
         if stored is None or interface not in stored.zones or table is None:

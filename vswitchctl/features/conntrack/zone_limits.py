@@ -1,14 +1,10 @@
-"""Limit each interface's conntrack entries, so that no tenant can fill the shared table.
+"""Limit conntrack entries, so that no tenant can fill the shared table.
 
-Each tenant has a quota of 50% of the table. A single interface may use up to 12.5% of the table. A NAT router
-may use its tenant's whole quota. No limits apply if there is only one tenant.
+A tenant or its NAT router may use 50% of the table, and one interface may use 12.5%. No limits apply if there
+is only one tenant.
 
-A tenant's interfaces share one half of the quota equally. They share the other half in proportion to their
-current usage, so that busy servers get more entries.
-
-For example, assume a table of 262,144 entries and a tenant with 50 interfaces. Each interface starts with a
-limit of 2,621. If one interface becomes busy, its limit reaches 32,768 after two recalculations. That allows
-270 new TCP connections per second, if each entry lasts two minutes.
+Half of a tenant's quota is split equally among its interfaces. The other half is split by usage, so busy
+servers get more entries.
 """
 
 from __future__ import annotations
@@ -38,10 +34,9 @@ TENANT_DIVISOR, INTERFACE_DIVISOR = 2, 8
 """A tenant may use half of the conntrack table, and a single interface may use an eighth."""
 
 BASE_WEIGHT = 256
-"""The weight of an idle interface when spare conntrack entries are divided among interfaces.
+"""The number that is added to each interface's connection count when limits are calculated.
 
-An interface's weight is this value plus its number of connections. Even an idle interface therefore gets some
-spare entries.
+It ensures that idle interfaces also get some of the spare conntrack entries.
 """
 
 UPDATE_INTERVAL = 10.0
@@ -175,10 +170,9 @@ class ZoneLimiter(Worker, Watcher):
     def _share(
         self, limits: ZoneLimits, given: set[int], tenants: Mapping[int, str], routers: Set[int]
     ) -> dict[int, ZoneCount]:
-        """Update the conntrack zone limits of a datapath. Return each zone's usage and new limit.
+        """Update a datapath's conntrack limits, and return each zone's usage and new limit.
 
-        The set `given` holds the zones that got a limit in the previous call. This method updates the set for
-        the next call.
+        `given` is the set of zones that have a limit. It is updated in place.
         """
         counts = limits.read()
         new_limits = calculate_zone_limits(

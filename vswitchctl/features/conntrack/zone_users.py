@@ -85,8 +85,8 @@ def translating_routers(
 ) -> dict[int, TranslatingRouter]:
     """Return the NAT routers of the interfaces that match the query, keyed by conntrack zone.
 
-    An interface is skipped if another host performs its NAT, because this host then holds only backup copies
-    of the connections. Raise NotFound if the query names an unknown topology.
+    Skip NAT that runs on another host, because the local entries are only backups. Raise NotFound for an
+    unknown topology.
     """
     routers = {}
     for stored in _selected_topologies(names, query):

@@ -35,7 +35,7 @@ def check_settings_apply(subject: Subject) -> Iterator[Issue]:
                 path,
                 f"these settings have no effect, because network '{name}' has no DHCP service",
                 "add 'dhcp: true' to the network, or remove the settings",
-                # For an interface, report only a warning, because older releases accepted these settings.
+                # Only warn about an interface's unused DHCP settings, as older releases allowed them.
                 "warning" if path[0] == "nodes" else "error",
             )
         elif (

@@ -1,7 +1,7 @@
 """Check for DHCP settings that dnsmasq would ignore or misinterpret.
 
-In a topology file or a new change, each problem is an error. In a topology that an older release has already
-stored, each problem is only a warning. An error there would block rollbacks and unrelated changes.
+New problems are errors. Problems in a stored topology are only warnings, so that they do not block rollbacks
+or unrelated changes.
 """
 
 from __future__ import annotations
@@ -31,10 +31,9 @@ _HEADER_FIELDS: Final = {option.BOOT_FILE: 127, option.TFTP_SERVER: 63}
 """The DHCP header fields `file` and `sname` hold this many characters (RFC 2131 section 2)."""
 
 _SHORT_NAME_LENGTH: Final = 8
-"""The minimum space that a DHCP reply must leave for the host name, in characters.
+"""A DHCP reply must have room for a host name of this many characters.
 
-Less space is an error. If only a longer host name does not fit, the check gives a warning, so that users can
-still add nodes with long names.
+A longer name that does not fit causes only a warning, so that the node can still be added.
 """
 
 _FEWER_ROUTES_REMEDY: Final = "replace several routes with one wider entry in the network's 'dhcp.routes'"

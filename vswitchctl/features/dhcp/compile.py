@@ -1,8 +1,7 @@
 """Compile the namespaces, ports and dnsmasq files of each network's DHCP and DNS service.
 
-A network gets one dnsmasq instance on every bridge to which its endpoints are attached. Each instance runs in
-its own network namespace, and has the records of the endpoints on all hosts. Frames from dnsmasq are not
-forwarded to other Open vSwitch bridges or to uplinks.
+A network runs one dnsmasq on each bridge where it has endpoints. Each dnsmasq knows the endpoints of all
+hosts, but serves only its own bridge.
 """
 
 from __future__ import annotations
@@ -44,10 +43,9 @@ from vswitchctl.topology.queries.dhcp import (
 
 
 def service_places(topology: Topology, here: Topology) -> Iterator[ServicePlace]:
-    """Yield the network, bridge and namespace of each DHCP server that this host must run.
+    """Yield one DHCP server location for each local bridge on which a DHCP network has endpoints.
 
-    A network with DHCP needs a server on each bridge that has an endpoint in that network. The argument
-    `here` is this host's part of the topology.
+    The argument `here` is this host's part of the topology.
     """
     places = set[tuple[str, str]]()
     has_dhcp = any(network.dhcp is not None for network in topology.networks.values())

@@ -159,12 +159,10 @@ def _join_lines(lines: Iterable[str]) -> str:
 
 
 def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> str:
-    """Return the line for one endpoint in the dhcp-hostsfile of dnsmasq.
+    """Return an endpoint's line for dnsmasq's dhcp-hostsfile. A line holds only one IPv4 address.
 
-    Only the endpoint's first IPv4 address is used, because a line cannot hold more.
-
-    The host name is fully qualified, so that dnsmasq cannot misread it. For example, dnsmasq would read the
-    name 'ignore' as a keyword, and '30m' as a lease time (option.c in version 2.90).
+    The host name includes the domain. Otherwise, dnsmasq would read a name such as '30m' as a lease time
+    (option.c in version 2.90).
     """
     ipv4 = [str(address) for address in one.addresses if address.version == 4][:1]
     ipv6 = [f"[{address}]" for address in one.addresses if address.version == 6][-MAX_IPV6_LEASES:]

@@ -1,8 +1,7 @@
-"""Encode the value of a DHCPv4 option so that dnsmasq sends exactly what the topology declares.
+"""Encode DHCPv4 option values so that dnsmasq cannot misread them.
 
-dnsmasq guesses the type of a value from its characters, and skips a line that it cannot parse. The facts
-about dnsmasq are from version 2.90: parse_dhcp_opt in src/option.c, and opttab in src/dhcp-common.c. The
-types of the options are from RFC 2132 and the later RFCs that define them.
+dnsmasq guesses a value's type, and skips lines that it cannot parse. See parse_dhcp_opt in src/option.c and
+opttab in src/dhcp-common.c (version 2.90). RFC 2132 and later RFCs define the correct types.
 """
 
 from __future__ import annotations
@@ -155,8 +154,7 @@ def _encode_number(value: str, size: int) -> Encoded:
         return Encoded(value, size)
     if not value.isdecimal() or int(value) >= 256**size:
         raise UnservableOption(f"needs a number from 0 to {256**size - 1}", "correct the value")
-    # dnsmasq recognises hex values by their colons, so it cannot recognise a single hex byte.
-    # Write a one-byte number in decimal with the suffix 'b' (byte), for example '64b'.
+    # Write a single byte in decimal, such as '64b', because dnsmasq needs a colon to detect hex.
     return Encoded(f"{int(value)}b" if size == 1 else int(value).to_bytes(size, "big").hex(":"), size)
 
 

@@ -1,7 +1,6 @@
-"""Calculate the DHCPv4 options that a client receives, and check whether they fit into a reply.
+"""Calculate a client's DHCPv4 options, and check whether they fit into a reply.
 
-The compiler and the validation share this code. A topology from an earlier release can contain values that
-dnsmasq cannot serve, so these functions leave such values out instead of raising an error.
+Invalid values are skipped without an error, because topologies from older releases may contain them.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 _DEFAULT: Final = IPv4Network("0.0.0.0/0")
 
 _OPTIONS_ROOM, _FILE_ROOM, _SNAME_ROOM = 264, 126, 62
-"""The free bytes in the `options`, `file` and `sname` fields of a 576-byte DHCP reply.
+"""The bytes available for options in the DHCP fields `options`, `file` and `sname`.
 
-All three fields can hold options (RFC 2131 section 2). The figures exclude the space for options that dnsmasq
-always sends. See free_space in dnsmasq 2.90, src/rfc2131.c.
+The values assume a 576-byte reply that already holds dnsmasq's standard options. See RFC 2131 section 2, and
+free_space in src/rfc2131.c of dnsmasq 2.90.
 """
 
 _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME, option.REBINDING_TIME)
@@ -34,8 +33,7 @@ _IN_EVERY_REPLY: Final = (option.NETMASK, option.BROADCAST, option.RENEWAL_TIME,
 class Reply(NamedTuple):
     """The DHCP options for one client, keyed by option number.
 
-    The options are sorted from smallest to largest, and dnsmasq adds them to a reply in reverse order. Adding
-    the largest option first gives it the best chance to fit.
+    The largest option is listed last, because dnsmasq starts from the end while the reply still has room.
     """
 
     options: Mapping[int, Encoded]
@@ -66,8 +64,7 @@ class NetworkReplies:
     ) -> Reply:
         """Return the DHCP options for a client in a subnet.
 
-        `reached` lists the networks that the client already reaches through its other interfaces. The options
-        contain no routes to these networks.
+        Omit routes to the networks in `reached`, because the client uses other interfaces for them.
         """
         options = {
             option.ROUTER: Encoded(str(self.routers[subnet] or ""), 4),
@@ -88,12 +85,10 @@ class NetworkReplies:
         return Reply(dict(sorted(options.items(), key=lambda item: item[1].size)), lacks_routes)
 
     def reached_otherwise(self, end: str, client: ClientDhcp | None) -> frozenset[str]:
-        """Return the routed networks that a node can reach without using its interface `end`.
+        """Return the networks that a node reaches through interfaces other than `end`.
 
-        DHCP must not give `end` routes to these networks. Otherwise, the node could send a reply through
-        `end` with another interface's source address. Port security would drop that reply.
-
-        Return an empty set if `end` has a default route.
+        DHCP omits routes to these networks, because port security drops replies that use the wrong interface.
+        The result is empty if `end` has a default route.
         """
         if self._router is None or has_default_route(self._network, client):
             return frozenset()

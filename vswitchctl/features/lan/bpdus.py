@@ -25,8 +25,7 @@ _PORT_PATTERN = re.compile(rf"{OUT_PORT.field.name}=(0x[0-9a-f]+|\d+)")
 class BpduPort(NamedTuple):
     """A bridge port that receives spanning tree BPDUs.
 
-    The attribute `behind` names the uplink or interface on the port. `source` is its location in the topology
-    file, as 'file:line'.
+    `behind` is the connected uplink or interface, and `source` is the 'file:line' that declares it.
     """
 
     topology: str

@@ -33,10 +33,9 @@ def check_lan_names(subject: Subject) -> Iterator[Issue]:
 
 
 def check_lan_links(subject: Subject) -> Iterator[Issue]:
-    """Report the invalid links to physical LANs in a topology.
+    """Report the invalid links to physical LANs.
 
-    An earlier step converts all valid LAN links to uplink nodes, so this check reports every LAN link that is
-    left.
+    Valid links have already been converted to uplinks, so all remaining links are invalid.
     """
     for wired in subject.wired:
         for end, node, partner_name in wired.nodes:
@@ -123,10 +122,9 @@ def check_redundant_uplinks(subject: Subject) -> Iterator[Issue]:
 
 
 def check_implied_lans(subject: Subject) -> Iterator[Issue]:
-    """Warn if vswitchctl has to guess that uplinks are on the same physical LAN.
+    """Warn if uplinks are assumed to share a physical LAN only because their VLAN tags match.
 
-    Uplinks without a `lan` key are assumed to share a LAN if their VLAN tags are equal. Traffic between their
-    hosts then uses that LAN instead of tunnels. If the guess is wrong, the traffic is lost.
+    The hosts then use that LAN instead of tunnels, so a wrong assumption causes traffic loss.
     """
     wires, nodes = subject.wires, subject.topology.nodes
     connected_switches = components((a, b) for a, b, _ in wires.trunks)

@@ -28,10 +28,9 @@ from vswitchctl.topology.graph.paths import pair, wires
 def _vlan_responders(
     plan: ForwardingPlan, uplinks: Mapping[str, Uplink], local: Topology
 ) -> dict[str, VlanResponder]:
-    """Return the VLANs in which each local uplink must reply to connectivity probes.
+    """Return the VLANs in which each local uplink must reply to probes.
 
-    A VLAN is included only if another uplink on the same physical LAN also uses it. Otherwise, no probes can
-    arrive.
+    Only VLANs that are shared with another uplink on the same LAN can receive probes.
     """
     responders = {}
     for name in uplinks.keys() & local.nodes.keys():

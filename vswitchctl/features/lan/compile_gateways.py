@@ -47,8 +47,8 @@ def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple
 class _GatewayLocation:
     """The bridge and uplink that connect a network's gateway to a physical LAN.
 
-    The attribute `before` lists the uplinks that come earlier in the failover order, by heartbeat ID. It is
-    None if this uplink does not take part in failover.
+    `before` holds the IDs of the uplinks with a higher failover priority. It is None if this uplink is not
+    used for failover.
     """
 
     bridge: str
@@ -92,11 +92,7 @@ class LanPlan:
         }
 
     def amend_memberships(self, memberships: Memberships) -> None:
-        """Update the VLAN memberships of ports to support gateway failover.
-
-        For each uplink, mark the VLANs that have a gateway. Also add the uplink's heartbeat port to the VLAN
-        that carries the heartbeats.
-        """
+        """Mark the uplink VLANs that have a gateway, and add each heartbeat port to its VLAN."""
         gateway_tags = defaultdict[tuple[str, str], set[int]](set)
         for place in self._places:
             for end in (place.uplink, HOST_END.format(place.uplink)):
@@ -160,10 +156,9 @@ def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, s
 
 
 def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> None:
-    """Add the pair of patch ports that sends and receives an uplink's failover heartbeats.
+    """Add the pair of patch ports that sends and receives an uplink's failover heartbeats (CFM).
 
-    Open vSwitch runs the heartbeat protocol (CFM) on one patch port. OpenFlow flows forward the heartbeats
-    between the other patch port and the uplink. This also works if the uplink is a bond.
+    Flows relay the heartbeats to and from the uplink, which works even if the uplink is a bond.
     """
     if (bridge, uplink) not in builder.ports:
         return

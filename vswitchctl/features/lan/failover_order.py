@@ -1,7 +1,7 @@
 """Choose the active host and the standby hosts of each gateway on a physical LAN.
 
-The hosts exchange heartbeats on the LAN, so each host can decide without a database. The first live host in a
-fixed failover order is the active host. If the LAN splits in two, each part gets an active host.
+The hosts have a fixed order, and the first host that sends heartbeats is active. No database is needed. If
+the LAN splits, each part gets an active host.
 """
 
 from __future__ import annotations
@@ -63,8 +63,8 @@ def _failover_order(
 ) -> tuple[str, ...]:
     """Return the uplinks that can serve a network's gateway, in failover order.
 
-    Only uplinks that can receive each other's heartbeats are included. Different networks use the same
-    uplinks if possible, but in a different order. This spreads the active gateways across the hosts.
+    The uplinks must receive each other's heartbeats. The order varies by network, to spread the load across
+    the hosts.
     """
     all_uplinks = sorted(uplinks, key=lambda uplink: _stable_hash(topology.name, uplink))
     counts = Counter(watched[uplink] for uplink in uplinks if uplink in watched)
@@ -81,10 +81,9 @@ def _stable_hash(*words: str) -> int:
 
 
 def _choose_heartbeat_networks(topology: Topology, routed: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """Choose the network in which each uplink sends and receives heartbeats.
+    """Choose the network that carries each uplink's heartbeats.
 
-    The algorithm is greedy. On each physical LAN, it finds the network that the most uplinks have in common,
-    and chooses that network for them. It then repeats this step for the remaining uplinks.
+    Prefer the network that is shared by the most uplinks on the same physical LAN.
     """
     places = placement(topology)
     import networkx as nx

@@ -1,12 +1,10 @@
 """Announce this host's active gateways on a physical LAN.
 
-A gateway uses a different MAC address on each host, so LAN devices must update their caches after a failover.
-The newly active host therefore sends gratuitous ARP and unsolicited neighbour advertisements. It sends them
-again when another gateway host appears or disappears, in case devices have cached that host's MAC address.
+A failover changes the gateway's MAC address. The active host therefore sends gratuitous ARP and neighbour
+advertisements whenever a gateway host appears or disappears.
 
-The active host also sends regular RARP announcements for the MAC addresses that receive NAT traffic from
-other hosts. No other frames come from these addresses. Without RARP, physical switches would never learn them
-and would flood the traffic.
+Some MAC addresses only receive NAT traffic and never send. The host announces them regularly with RARP, so
+that physical switches do not flood their traffic.
 """
 
 from __future__ import annotations

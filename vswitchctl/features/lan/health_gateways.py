@@ -44,7 +44,7 @@ class GatewayObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         generations = {name: stored.generation for name, stored in snapshot.intent.items()}
-        # A topology change may make lost hosts reachable again, so clear the set of missing hosts.
+        # After a topology change, forget which hosts were unreachable, because they may be back.
         if generations != self._generations:
             self._generations, self._missing = generations, frozenset()
         gateways = list(self._gateways(snapshot))
@@ -81,8 +81,7 @@ class GatewayObserver:
     def _wait_for_heartbeats(self, gateways: Sequence[Gateway]) -> Pass:
         """Wait for heartbeats from the other gateway hosts, and return the latest reconcile result.
 
-        Wait at most HEARTBEAT_TIMEOUT seconds. Do not wait for a host that the previous health check already
-        found to be unreachable.
+        Do not wait for hosts that are already known to be unreachable.
         """
         deadline = time.monotonic() + HEARTBEAT_TIMEOUT
         progress = self._loop.snapshot()
@@ -134,10 +133,10 @@ def _disconnected_bridge_view(topology: Topology, gateway: Gateway, host: str, b
 def judge_gateway(
     topology: Topology, gateway: Gateway, heard: ReceivedHeartbeats, stopped: Collection[int], is_active: bool
 ) -> HealthView:
-    """Return the health of a gateway. The gateway is degraded if one of its failover hosts is down.
+    """Return the health of a gateway, which is degraded if one of its hosts is down.
 
-    `stopped` contains the heartbeat IDs of the hosts whose daemon is not running. The caller must first check
-    that the gateway's bridges have OpenFlow sessions.
+    `stopped` identifies the hosts whose daemon is not running. The gateway's bridges must have OpenFlow
+    sessions.
     """
     view, own = _view(topology, gateway), gateway.own
     if own is None or not gateway.peers:

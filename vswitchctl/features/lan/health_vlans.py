@@ -25,18 +25,14 @@ MAX_PEERS: Final = 4
 """A host probes at most this many peers in each VLAN, so the cost does not grow with the cluster."""
 
 MAX_PATHS: Final = 160
-"""A soft limit on the number of (VLAN, remote host) pairs that one host probes.
+"""The approximate maximum number of (VLAN, remote host) pairs that one host probes.
 
-The limit leaves enough time to retry every probe. If there are many VLANs, fewer remote hosts are probed in
-each VLAN.
+The limit leaves enough time to retry every probe.
 """
 
 FIRST_TIMEOUT: Final = scaled(0.2)
 SECOND_TIMEOUT: Final = scaled(0.8)
-"""The seconds to wait for replies in the second round of VLAN probes.
-
-The second round repeats the unanswered probes, after checking whether the remote hosts are ready.
-"""
+"""The seconds to wait for replies when unanswered VLAN probes are sent a second time."""
 
 
 def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
@@ -100,8 +96,7 @@ class VlanObserver:
     def _probe(self, snapshot: HealthSnapshot, paths: Sequence[VlanPath]) -> dict[PathKey, bool]:
         """Probe each VLAN path to a remote host, and return whether the path works.
 
-        A path is reported as broken only if the remote host is known to be ready for probes. Other paths that
-        get no reply are left out.
+        Omit an unanswered path if the remote host may not be ready to reply.
         """
         ofports = {} if snapshot.last_pass.ovs is None else snapshot.last_pass.ovs.ofports
         probe = partial(probe_paths, self._loop.openflow, ofports)

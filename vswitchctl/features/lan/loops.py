@@ -1,10 +1,7 @@
 """Detect loops in physical LANs.
 
-A loop sends this host's frames back to it, so the MAC address of a local endpoint appears on an uplink. A
-duplicate MAC address, such as that of a cloned VM, causes the same symptom.
-
-The daemon tests for a loop only after it has seen this symptom. It sends a probe frame from a unique MAC
-address. If that address also appears on an uplink, the LAN has a loop.
+If a local MAC address appears on an uplink, the cause is a loop or a duplicate address. To find out which,
+the daemon sends a probe from a unique MAC address. If the probe comes back, the LAN has a loop.
 """
 
 from __future__ import annotations
@@ -43,9 +40,9 @@ class UplinkNetwork(NamedTuple):
 
 
 class LanLoop(NamedTuple):
-    """A loop in a physical LAN, which returns this host's own frames.
+    """A loop in the physical LAN behind an uplink.
 
-    `place` identifies the affected uplink and network. `source` is the 'file:line' that declares the uplink.
+    `source` is the 'file:line' that declares the uplink.
     """
 
     place: UplinkNetwork
@@ -78,11 +75,7 @@ def suspects(found: Iterable[DuplicateMac], intent: Intent) -> frozenset[UplinkN
 
 
 def loops(views: Iterable[MacView], intent: Intent, host: str) -> Iterator[LanLoop]:
-    """Yield a `LanLoop` for each uplink that has recently received this host's own probe frame.
-
-    `views` holds the learned MAC table entries. A probe has come back if its source MAC address was learned
-    on an uplink.
-    """
+    """Yield a loop for each uplink that recently learned the MAC address of this host's own probe."""
     for view in views:
         place = _uplink_network_of(view, intent)
         if (
@@ -103,7 +96,7 @@ def _uplink_network_of(view: MacView, intent: Intent) -> UplinkNetwork | None:
 class MacFaults(NamedTuple):
     """The loops and duplicate MAC addresses that were found in the MAC tables.
 
-    A loop makes MAC addresses look duplicated. `duplicates` excludes these false reports.
+    `duplicates` omits addresses that only look duplicated because of a loop.
     """
 
     duplicates: tuple[DuplicateMac, ...]

@@ -1,8 +1,6 @@
 """Announce VMs' MAC addresses with RARP when their traffic moves to a different uplink.
 
-This happens when a failed uplink recovers, or when traffic is rerouted through another host. The announcement
-updates the MAC table of the physical switch. Without it, frames for an idle VM would go to the old uplink and
-be dropped until the table entry expires.
+Otherwise, the physical switch would keep sending frames for an idle VM to the old uplink.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Ask other hosts whether their switches are ready to reply to VLAN probes.
+"""Ask other hosts whether they support VLAN probes and have applied the topology.
 
-A host is ready if it supports VLAN probes and has applied the topology. The version number of vswitchctl does
-not show whether a host supports the probes, so this module queries the host's API.
+A host's version number is not enough to tell, so this module queries the host's API.
 """
 
 from __future__ import annotations
@@ -31,8 +30,7 @@ _PARTS: Final = PeerRequest(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT
 class PeerState:
     """Describes whether a remote host is ready to reply to VLAN probes.
 
-    `is_older` is true if the host's vswitchctl is too old to support the probes. `parts` holds the status of
-    each topology on the host, keyed by topology name.
+    `is_older` means that the host is too old to support probes. `parts` maps topology names to their status.
     """
 
     is_older: bool = False

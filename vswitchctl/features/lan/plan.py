@@ -44,8 +44,7 @@ def shared_lan_warnings(topology: Topology, known: Stored | None) -> Iterator[st
 def refuse_hosts_without_lans(topology: Topology, known: Stored | None, hosts: ReadHosts) -> None:
     """Raise Conflict if a change would cause a loop on a host with an old vswitchctl release.
 
-    The loop occurs if the host reaches other hosts through both a physical LAN and tunnels. Old releases send
-    broadcasts over both paths. `known` is the topology before the change.
+    If both a LAN and tunnels connect the hosts, old releases send broadcasts over both.
     """
     sharing = _hosts_with_lan_and_tunnels(topology)
     if not sharing or (known is not None and sharing <= _hosts_with_lan_and_tunnels(known.topology)):

@@ -1,8 +1,7 @@
 """Find the standby gateway hosts that cannot take over because their daemon is stopped.
 
-A host with a stopped daemon still looks alive, because Open vSwitch keeps sending its heartbeats. The next
-standby host would wait forever for it to take over. The next standby host therefore contacts the daemon
-directly, and ignores the heartbeats if there is no reply.
+Open vSwitch keeps sending heartbeats without the daemon, so these hosts look alive and would block a
+failover. This module therefore contacts their daemons directly.
 """
 
 from __future__ import annotations
@@ -65,10 +64,9 @@ def _received_heartbeat_ids(one: Pass) -> frozenset[int]:
 def find_stopped_standbys(
     topology: Topology, host: str, heard: Collection[int], answers: Callable[[str], bool]
 ) -> Iterator[int]:
-    """Yield the heartbeat IDs of standby hosts that cannot take over because their daemon is stopped.
+    """Yield the heartbeat IDs of standby hosts that rank above `host` but have no running daemon.
 
-    Only the hosts that come before `host` in the failover order are checked. The first host in the order is
-    exempt, because its switch keeps acting as the gateway without a daemon.
+    The top-ranked host is not checked, because its gateway works without a daemon.
     """
     places, daemon_replies = placement(topology), dict[str, bool]()
     for order in lan_gateways(topology, wires(topology)).orders.values():

@@ -62,9 +62,8 @@ def probe_paths(
 ) -> dict[PathKey, bool]:
     """Probe the VLAN paths, and return whether each path got a reply.
 
-    A busy daemon or a stopped local switch can also cause missing replies. To detect this, each batch ends
-    with a test packet that the local switch sends straight back. If the test packet is lost, the batch's
-    unanswered probes do not count as failures. Paths without a reliable result are omitted.
+    Each batch of probes ends with a self-test of the local switch. If the self-test fails, the batch's
+    unanswered paths are omitted, because the fault may be local.
     """
     tokens = {os.urandom(TOKEN_SIZE): path for path in paths}
     local_probes: dict[bytes, list[bytes]] = {}

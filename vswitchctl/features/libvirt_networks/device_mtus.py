@@ -1,8 +1,7 @@
-"""Set the MTU of libvirt's bridges and of VMs' TAP devices to the MTU of their virtual network.
+"""Keep the MTUs of libvirt's bridges and TAP devices equal to the MTU of their network.
 
-libvirt sets the MTU of a bridge only when its network starts (networkStartNetworkVirtual). A TAP device gets
-the MTU of the bridge whenever libvirt attaches the device, unless the NIC's XML sets an MTU
-(virNetDevTapAttachBridge in libvirt 9.0 and 11.3).
+libvirt itself sets an MTU only when it starts a network or attaches a device (networkStartNetworkVirtual and
+virNetDevTapAttachBridge in libvirt 9.0 and 11.3).
 """
 
 from __future__ import annotations
@@ -28,11 +27,10 @@ SETTLE_INTERVAL = 0.05
 
 
 class DeviceMtus(Worker, Watcher):
-    """Corrects the MTUs of bridges and TAP devices after each reconcile pass, in a separate thread.
+    """A background worker that corrects the MTUs of bridges and TAP devices.
 
-    A TAP device outside vswitchctl's own libvirt networks is a special case, because its VM may rely on the
-    original MTU. The worker never sets a lower MTU than the original on that device. It restores the original
-    MTU when vswitchctl stops managing the device.
+    Outside vswitchctl's own libvirt networks, a VM may rely on its original MTU. The worker never goes below
+    that MTU, and restores it when the device is no longer managed.
     """
 
     def __init__(self, read_intent: Callable[[], Intent], loop: LoopHandle) -> None:
