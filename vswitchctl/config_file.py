@@ -1,7 +1,6 @@
-"""Read the settings in /etc/vswitchctl/vswitchctl.conf, which the daemon and all commands use.
+"""Load the settings in /etc/vswitchctl/vswitchctl.conf into environment variables.
 
-Each setting becomes an environment variable, unless that variable is already set. Child processes therefore
-inherit the settings.
+Existing variables are not overwritten. Child processes inherit the settings.
 """
 
 from __future__ import annotations

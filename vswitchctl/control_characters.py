@@ -1,7 +1,6 @@
-"""Escape control characters, so that untrusted text cannot control a terminal or forge lines.
+"""Escape control characters in command output and log messages.
 
-Names, labels, descriptions and file names come from users and from other programs. The command line
-(cli/common/output.py) and the log (logs.py) pass all text through this module before they write it.
+Otherwise, untrusted text such as a VM name could control the terminal or forge log lines.
 """
 
 from __future__ import annotations
@@ -29,10 +28,9 @@ def escape_line(text: str) -> str:
 
 
 def escape_document(text: str) -> str:
-    """Replace all control characters except newlines and tabs with JSON escape sequences.
+    """Escape all control characters except newlines and tabs, using JSON syntax.
 
-    A JSON document still parses to the same values. The same holds for YAML, if all strings with control
-    characters are in double quotes.
+    Escaping does not change the value of a JSON string or a double-quoted YAML string.
     """
     return _IN_DOCUMENT.sub(_as_json_escape, text)
 

@@ -24,9 +24,9 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.model.topology import Bridge, Link, LinuxBridge, Topology, Uplink
 
 HOST_END = "{} host"
-"""The name template for the host's own endpoint on a shared uplink NIC.
+"""The name template for the host's connection to a bridge, such as 'lan0 host' for uplink 'lan0'.
 
-For the uplink 'lan0', the name is 'lan0 host'. The space prevents a clash with node names.
+The name contains a space, so it cannot clash with a node name.
 """
 
 VLAN_HEADER = 4
@@ -34,10 +34,10 @@ VLAN_HEADER = 4
 
 
 class VlanPorts(NamedTuple):
-    """The bridge ports that implement one VLAN subinterface of a VM's NIC.
+    """The bridge ports of a VM's VLAN subinterface.
 
-    The VM's tagged frames loop through a pair of patch ports, so that the subinterface has a bridge port of
-    its own. `device` is the NIC's port. `far` is the patch port that the frames are sent to.
+    Tagged frames arrive on the NIC's port (`device`) and are sent to a patch port (`far`). They re-enter the
+    bridge through the peer patch port, which represents the subinterface.
     """
 
     device: PortKey
@@ -91,7 +91,7 @@ class UplinkAttachment(NamedTuple):
 class WiringBuilder:
     """Collects the devices and ports that a topology needs on this host.
 
-    The caller must first reduce `topology` to this host's nodes, plus any VMs that may migrate here.
+    `topology` must contain only local nodes and VMs that may migrate to this host.
     """
 
     def __init__(
@@ -121,8 +121,8 @@ class WiringBuilder:
         for end in (end for link in topology.links if link.kind == "vlan" for end in link.ends):
             if topology.interface(end) is not None:
                 self.tagged[carrier_of(end)].append(end)
-        # The userspace datapath cannot handle packets whose checksums are left to offloading.
         # Enable checksum offload only if all bridges use the kernel datapath.
+        # The userspace datapath does not fill in missing checksums.
         self.tx_checksum = all(
             datapath_type(node, facts) == "system" for node in topology.nodes.values() if type(node) is Bridge
         )
@@ -137,17 +137,16 @@ class WiringBuilder:
     def refuse(self, entity: str, link: Owner, why: str) -> None:
         """Record why an uplink or a VM's NIC must not be attached to its bridge.
 
-        `vswitchctl plan` can warn about these problems in advance only for the local host.
+        `vswitchctl plan` shows the reason as a warning, but only for the local host.
         """
         self.refused[Owner(self.topology.name, entity)] = why
         self.remarks[link] = Remark("pending", why)
 
     def link_mtu(self, end: str, other: str) -> int:
-        """Return the MTU for both ends of a link.
+        """Return the MTU of a link.
 
-        If one end is an interface of a VM or namespace, use that interface's MTU. If one end is a Linux
-        bridge, use the MTU of its network. Otherwise, use the largest network MTU plus 4 bytes for a VLAN
-        tag.
+        A link to an interface or a Linux bridge inherits its MTU. Other links get the largest network MTU
+        plus 4 bytes for a VLAN tag.
         """
         for name in (end, other):
             interface = self.topology.interface(name)

@@ -38,9 +38,7 @@ from vswitchctl.model.topology import (
 def link_kind(topology: Topology, link: Link, facts: Facts) -> str:
     """Return how a link is implemented: as 'veth', 'patch', 'uplink', 'tap' or 'vlan'.
 
-    A link between bridges with the same datapath type defaults to 'patch'.
-
-    A VLAN link to a namespace uses 'veth', to avoid depending on the 8021q kernel module.
+    A namespace's VLAN interface is a veth device, so that the 8021q kernel module is not needed.
     """
     first, second = (topology.nodes[split_end(end)[0]] for end in link.ends)
     if link.kind == "vlan":
@@ -172,7 +170,7 @@ def _veth_end(builder: WiringBuilder, end: str, other: str) -> VethEnd:
     interface = builder.topology.interface(end)
     if interface is None:
         is_linux_bridge = isinstance(builder.topology.nodes[end], LinuxBridge)
-        # Packets from a Linux bridge may lack checksums, so disable offload if Open vSwitch needs them.
+        # Disable checksum offload on links from a Linux bridge to the userspace datapath.
         leads_to_ovs = is_linux_bridge and isinstance(builder.topology.nodes.get(other), Bridge)
         return VethEnd(
             ROOT,

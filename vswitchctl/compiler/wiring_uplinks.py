@@ -55,8 +55,7 @@ def _find_conflict(builder: WiringBuilder, at: KernelUplink) -> UplinkConflict |
 def _add_host_port(builder: WiringBuilder, at: KernelUplink) -> None:
     """Connect the host to a bridge with a veth pair, so that the host can share its NIC with VMs.
 
-    The veth pair holds the host's IP addresses and survives if the bridge is deleted. An Open vSwitch
-    internal port would be deleted with the bridge, and the addresses would be lost.
+    Unlike an internal port, a veth pair keeps the host's IP addresses if the bridge is deleted.
     """
     device, owner = at.device, Owner(builder.topology.name, f"nodes/{at.name}")
     mtu = builder.facts.devices[device].mtu if device in builder.facts.devices else 1500

@@ -22,9 +22,9 @@ from vswitchctl.topology.graph.mtu import describe_mtu_problem, find_largest_mtu
 
 
 def with_vm_ports(fixed: WiringBuilder, vms: VmFacts) -> Wiring:
-    """Return the devices in `fixed` plus the TAP devices and bridge ports of the VMs.
+    """Return all devices and ports of a topology, including the TAP devices of its VMs.
 
-    Do not modify the result, because it shares data with `fixed`.
+    Do not modify the result, because it shares data with the builder `fixed`.
     """
     builder = copy(fixed)
     builder.facts = replace(fixed.facts, vms=vms)
@@ -72,7 +72,7 @@ def _bridge_after_release(vif: Vif, wanted: str) -> str:
 
 
 def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    """Move a VM's TAP device from the bridge that libvirt chose to the bridge that the topology declares."""
+    """Attach a VM's TAP device to the bridge that the topology specifies."""
     for end, bridge in link.ways:
         name, mac = split_end(end)
         node = builder.topology.nodes[name]
@@ -89,7 +89,7 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             builder.refuse(f"interfaces/{end}", owner, lost)
             continue
         if names_other_network(builder.topology, builder.topology.interface(end), vif.network):
-            # If libvirt moves a NIC to another network, unplug the NIC until the move is recorded.
+            # libvirt has changed the NIC's network. Disconnect the NIC until the topology is updated.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
         elif vif.device and not in_linux:
@@ -115,7 +115,7 @@ def _describe_lost_protection(builder: WiringBuilder, end: str, vif: Vif) -> str
 
 
 def _add_vlan(builder: WiringBuilder, link: Link, owner: Owner) -> None:
-    """Add a patch port for a VM's VLAN interface. The port receives the VLAN's frames from the TAP port."""
+    """Add the patch ports that connect a VM's VLAN interface to the bridge."""
     for end, bridge in link.ways:
         name, interface = split_end(end)
         node = builder.topology.nodes[name]
@@ -151,7 +151,7 @@ def _record_nic_status(builder: WiringBuilder, end: str, link: Owner, vif: Vif, 
 def _nic_remark(builder: WiringBuilder, end: str, network: str, vif: Vif, lost: str) -> Remark | None:
     """Return the status and the warnings of a VM's NIC, or None if there is nothing to report.
 
-    The text in `lost` warns the user that Open vSwitch bypasses a libvirt feature such as nwfilter.
+    `lost` is an optional warning, for example that the NIC's libvirt filter has no effect.
     """
     unprotected = explain_unenforced_policy(builder.topology, end, vif)
     if unprotected:

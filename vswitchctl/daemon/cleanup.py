@@ -31,8 +31,7 @@ NO_SWITCH = ObservedOvs(OvsState(), {}, {}, {}, frozenset(), ())
 def delete_networks(settings: Settings) -> list[str]:
     """Delete all network objects that vswitchctl owns, and return a message for each failure.
 
-    Stop the daemon first. If Open vSwitch is not running, this function starts an instance, and the caller
-    must stop that instance afterwards.
+    Stop the daemon before the call. If the call starts Open vSwitch, stop Open vSwitch afterwards.
     """
     settings.make_directories()
     has_switch, has_libvirt = _start_switch(settings), _can_load_libvirt()
@@ -122,7 +121,7 @@ def _delete_devices(settings: Settings, has_switch: bool, foreign: ForeignDevice
 def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
     """Delete vswitchctl's unused libvirt networks.
 
-    Return the bridges and TAP devices that remain, so that the caller can keep their packet filters.
+    Return the remaining bridges and TAP devices, which still need their packet filters.
     """
     from vswitchctl.drivers.libvirt import LibvirtDriver
     from vswitchctl.features.libvirt_networks.membership import remove_own_networks

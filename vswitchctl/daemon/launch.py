@@ -1,9 +1,7 @@
 """Implement the commands `up`, `restart` and `down`.
 
-The commands start and stop the daemon, its private databases and its private Open vSwitch. If the daemon is
-installed as a systemd service, the commands control that service instead.
-
-This module only manages processes, so it imports the daemon's other modules only when they are needed.
+The commands control the systemd service if it is installed. Otherwise they start and stop the daemon, the
+databases and Open vSwitch directly.
 """
 
 from __future__ import annotations
@@ -108,10 +106,10 @@ def _start_sentence(subject: str, *, was_running: bool) -> str:
 
 
 def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
-    """Restart the daemon, or start it if it is not running.
+    """Restart or start the daemon, without stopping the databases or Open vSwitch.
 
-    The daemon keeps its settings unless the user gives new values. The databases and Open vSwitch keep
-    running. Raise UserError if the daemon was started by hand instead of by `vswitchctl up` or systemd.
+    The daemon keeps its settings unless the user overrides them. Raise UserError if the daemon was started
+    manually.
     """
     service = _find_service(settings)
     if service is not None:
@@ -144,8 +142,8 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
 def _find_service(settings: Settings) -> Service | None:
     """Return the daemon's systemd service, or None if systemd does not manage this daemon.
 
-    If the environment overrides `run_dir`, the user means a separate daemon, so the result is None.
-    Overriding any other setting raises UserError, because the service cannot see the user's environment.
+    Raise UserError if an environment variable overrides a setting, because the service would ignore the
+    variable. Overriding `run_dir` is allowed, and selects a daemon outside systemd.
     """
     if read_pid(_pidfile(settings), "vswitchctl") is not None:
         return None
@@ -238,9 +236,9 @@ def _last_line(log: Path) -> str:
 
 
 def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore) -> None:
-    """Stop the daemon, and the database and Open vSwitch processes that `vswitchctl up` started.
+    """Stop the daemon and all other processes that `vswitchctl up` started.
 
-    By default, devices and namespaces remain. If `purge` is true, delete all networks, databases and logs.
+    If `purge` is true, also delete all networks, databases and logs.
     """
     embedded = Embedded(settings)
     if purge:

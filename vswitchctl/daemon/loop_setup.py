@@ -55,8 +55,8 @@ class ChangeNotifier:
     def notify(self, bridge: str | None = None) -> None:
         """Tell the reconcile loop that something has changed.
 
-        Pass a bridge name if only the flows of that bridge have changed. Pass None if the host's state or the
-        configuration database has changed. None also wakes the background workers.
+        Pass `bridge` if only that bridge's flows have changed. Without `bridge`, the call also wakes the
+        background workers.
         """
         if self.loop is not None:
             self.loop.mark(bridge)

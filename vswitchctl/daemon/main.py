@@ -43,11 +43,9 @@ ListenerConfigs = list[tuple[tuple[str, ...], TlsFiles]]
 
 
 def run(settings: Settings, switch: Switch) -> None:
-    """Run the reconcile loop and serve the API until SIGTERM or SIGINT arrives.
+    """Run the configuration database, the reconcile loop and the API until SIGTERM or SIGINT.
 
-    This function also starts the embedded configuration database, which is restarted whenever it exits. The
-    daemon does not start Open vSwitch, because packet forwarding must continue after the daemon exits.
-    Instead, `vswitchctl up` starts a separate supervisor process that keeps Open vSwitch running.
+    Open vSwitch is started separately, so that it keeps forwarding packets after the daemon exits.
     """
     settings.make_directories()
     listening = _listener_configs(settings)
@@ -128,7 +126,7 @@ def run(settings: Settings, switch: Switch) -> None:
 def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack) -> RestartLog:
     """Restart the embedded database server whenever it exits, and return the restart log.
 
-    A daemon that was started by `vswitchctl up` leaves the restarts to a separate supervisor process.
+    If `vswitchctl up` started the daemon, a separate process performs the restarts.
     """
     log = RestartLog(settings.run_dir)
     if embedded.serves_intent and not started_by_up():
@@ -137,9 +135,9 @@ def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack
 
 
 def _listener_configs(settings: Settings) -> ListenerConfigs:
-    """Return the addresses and TLS files of the listeners for API users and for other hosts.
+    """Return the listen addresses and TLS files of the user API and the host-to-host API.
 
-    Users authenticate with tokens, and hosts with certificates. Raise UserError if `peer_listen` is invalid.
+    Only the host-to-host API requires client certificates.
     """
     pki = Directory(settings.pki_dir)
     peers = (peer_address(settings.peer_listen),) if settings.peer_listen else ()
@@ -150,12 +148,9 @@ def _listener_configs(settings: Settings) -> ListenerConfigs:
 
 
 def _run_reconcile_loop(loop: Loop) -> None:
-    """Run the reconcile loop, and exit the process if the loop crashes.
+    """Run the reconcile loop. If the loop crashes, exit so that the daemon can be restarted.
 
-    Without the loop, the daemon would look healthy but do nothing. Exiting lets the daemon be restarted.
-
-    A crash during shutdown is only logged, because the daemon may have closed connections that the loop was
-    still using.
+    A crash during shutdown is only logged, because the loop's connections may already be closed.
     """
     try:
         loop.run()

@@ -9,9 +9,9 @@ from vswitchctl.pipeline.punt import Answer, Opcode, PacketIn, PacketOut, answer
 
 
 def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
-    """Return a function that passes each OpenFlow packet-in message to the right handler.
+    """Return a function that passes each packet-in message to the handler for its opcode.
 
-    Each message carries an opcode that identifies its handler. Messages with an unknown opcode are ignored.
+    Messages with an unknown opcode are ignored.
     """
     handlers: dict[int, Answer] = {**answers_of(apps), Opcode.LOG: log_packet}
 
@@ -23,8 +23,8 @@ def create_dispatcher(apps: Sequence[App], log_packet: Answer) -> Answer:
 
 
 def without_acl_log(dispatch: Answer) -> Answer:
-    """Wrap a packet-in handler so that it drops requests to log an ACL match.
+    """Wrap a packet-in handler so that it ignores packets for the ACL log.
 
-    Use this wrapper for remote switches. They have no ACLs, so they never send a genuine request.
+    Use this wrapper for remote switches, which have no ACLs.
     """
     return lambda packet: () if packet.opcode == Opcode.LOG else dispatch(packet)

@@ -14,15 +14,11 @@ from vswitchctl.settings import Settings
 THREAD_SWITCH_INTERVAL = 0.001
 """The interval in seconds at which Python switches between threads.
 
-A short interval keeps the busy compiler thread from delaying threads that read sockets. With the default of 5
-ms, a flow dump of a few hundred messages spent most of its time waiting for the compiler thread.
+With the default of 5 ms, CPU-bound threads slow down the threads that read flows from the switch.
 """
 
 DEFAULT_GC_THRESHOLDS = (700, 10, 10)
-"""Python's default garbage collection thresholds.
-
-`vswitchctl/cli/main.py` changes the thresholds at startup. The daemon later restores these defaults.
-"""
+"""Python's default garbage collection thresholds, which the daemon restores after startup."""
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8
 """The parameter numbers for mallopt(3), as defined in malloc.h."""
@@ -32,11 +28,10 @@ MALLOC_THRESHOLD = 128 * 1024
 
 
 def configure_malloc() -> None:
-    """Configure glibc with mallopt(3) so that it returns freed memory to the operating system.
+    """Configure malloc to return freed memory to the operating system (see mallopt(3)).
 
-    By default, glibc raises its thresholds to fit the largest freed block. With fixed thresholds, large
-    blocks always get their own pages. One arena is enough for all threads, because only one thread runs
-    Python code at a time.
+    Fixed thresholds stop glibc from keeping large freed blocks. All threads share one malloc arena, because
+    Python runs only one thread at a time.
     """
     # Skip the malloc settings if the C library is not glibc and lacks mallopt().
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
@@ -54,7 +49,7 @@ def set_up(settings: Settings) -> None:
     configure_malloc()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
-    # SIGUSR1 prints the stacks of all threads from the signal handler, so it works during a deadlock.
+    # On SIGUSR1, print the stack of every thread, even during a deadlock.
     # See https://docs.python.org/3/library/faulthandler.html for how faulthandler prints stacks.
     faulthandler.register(signal.SIGUSR1, all_threads=True)
 

@@ -68,8 +68,7 @@ def _state() -> Mapping[str, str]:
 def _is_managed_by_systemd() -> bool:
     """Return whether systemd is process 1 and runs in the current network namespace.
 
-    A command in another namespace, such as in a container or a test, must control the daemon of that
-    namespace instead of the host's service.
+    This check keeps a command in a container or a test from controlling the host's service.
     """
     if not BOOTED.is_dir() or shutil.which("systemctl") is None:
         return False

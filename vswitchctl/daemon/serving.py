@@ -64,8 +64,8 @@ def serve_api(
 ) -> None:
     """Start the background workers, and serve the API until SIGTERM or SIGINT arrives.
 
-    `local_store` holds the topologies that use this host, and `site_store` holds all topologies. The workers
-    stop when the caller closes `stack`.
+    `local_store` holds this host's topologies, and `site_store` holds all topologies. Close `stack` to stop
+    the workers.
     """
     limits, appctl, journal = limits_of(settings), Unixctl(place.rundir), acl_log.journal
     peers = Peers(
@@ -150,8 +150,7 @@ def _monitor_process_problems(
 ) -> Callable[[], tuple[str, ...]]:
     """Start monitoring this host's database server.
 
-    Return a function that lists the current problems, such as a server process that keeps crashing. The
-    daemon reports these problems to the other hosts.
+    Return a function that lists the current problems, such as repeated crashes.
     """
     member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
     member.start()

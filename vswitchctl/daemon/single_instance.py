@@ -13,8 +13,8 @@ from vswitchctl.errors import Conflict
 def single_instance() -> Iterator[None]:
     """Hold a lock that prevents a second daemon from running in this network namespace.
 
-    Two daemons would undo each other's changes. The lock is an abstract socket (see unix(7)), which belongs
-    to one network namespace and disappears when its process exits.
+    Two daemons would undo each other's changes. The lock is an abstract socket (unix(7)), so it is released
+    when the process exits.
     """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as lock_socket:
         try:

@@ -1,7 +1,6 @@
-"""Connect to this host's Open vSwitch as early as possible during the daemon's startup.
+"""Connect to the local Open vSwitch early in the daemon's startup.
 
-Reading 100,000 flows takes almost a second. Connecting early lets the daemon import its modules and compile
-the topologies while it waits for the flows.
+Reading 100,000 flows takes almost a second, so it runs in parallel with the rest of the startup.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from vswitchctl.settings import Settings
 DELETED_FLOW_COUNTERS_FILE = "former-counts.json"
 """The daemon saves the packet and byte counters of deleted flows in this file.
 
-The file is in `settings.run_dir`, so a reboot resets the saved counters, as it resets all flow counters.
+The file is in `settings.run_dir`, so it does not survive a reboot.
 """
 
 
@@ -39,8 +38,7 @@ class Switch:
     def __init__(self, settings: Settings, *, served: bool = True) -> None:
         """Open the connections to Open vSwitch.
 
-        Pass `served=False` if you only need to delete networks. The object then does not prefetch flows,
-        record events or handle packet-in messages.
+        Cleanup code passes `served=False` to disable flow prefetching, event logging and packet-in handling.
         """
         self._served = served
         self.place = OvsLocator(settings)
@@ -67,12 +65,10 @@ class Switch:
             self.replica = FlowReplica(self.openflow)
 
     def hand_over(self, on_change: Callable[[str | None], None]) -> None:
-        """Register the reconcile loop's callback for future changes in Open vSwitch.
+        """Register the callback that tells the reconcile loop about changes in Open vSwitch.
 
-        The callback receives a bridge name if flows change, and None if OVSDB changes. The loop finds earlier
-        changes by itself, because it checks everything when it starts.
-
-        After this call, only the loop's thread may update the flow cache.
+        The callback receives a bridge name for a flow change, or None for an OVSDB change. After this call,
+        only the loop's thread may update the flow cache.
         """
         with self._lock:
             self._on_change = on_change

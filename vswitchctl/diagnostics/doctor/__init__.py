@@ -1,7 +1,6 @@
-"""Check a host for problems that break or expose its networks (`vswitchctl doctor`).
+"""Implement `vswitchctl doctor`, which checks a host for network and security problems.
 
-`collect.py` reads the state of the host. The remaining modules each check one subject, such as the kernel or
-the certificates, and report errors and warnings with suggested fixes.
+`collect.py` reads the host's state. Each other module checks one area, such as the kernel.
 """
 
 from __future__ import annotations

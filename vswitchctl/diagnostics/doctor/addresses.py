@@ -17,10 +17,7 @@ _finding = partial(FindingView, area="paths", check="addresses", level="warning"
 
 
 class UnreachableAddresses(NamedTuple):
-    """A warning that the host's IP addresses on a network device are unreachable.
-
-    `entity` names the affected bridge or uplink, and `found` is the text of the warning.
-    """
+    """A warning that the host's IP addresses on a bridge or uplink are unreachable."""
 
     entity: str
     found: str
@@ -42,10 +39,9 @@ def findings(facts: HostFacts) -> Iterator[FindingView]:
 def find_unreachable_addresses(
     local: Topology, devices: Mapping[str, Device], kernel: set[str]
 ) -> Iterator[UnreachableAddresses]:
-    """Warn about host IP addresses that are assigned to a device that receives no packets.
+    """Warn about host IP addresses on devices that deliver no packets to the host.
 
-    For example, vswitchctl sends no frames to a bridge's internal device. Likewise, the kernel datapath
-    intercepts all frames of an uplink NIC. `kernel` lists the bridges that use this datapath.
+    One example is a bridge's internal device. `kernel` names the bridges that use the kernel datapath.
     """
     for name, node in local.nodes.items():
         if type(node) is Bridge:

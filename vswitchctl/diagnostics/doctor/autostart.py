@@ -1,7 +1,7 @@
 """Report the VMs that start at boot before their ACLs are in effect.
 
-Changing the start order of the services does not help. libvirtd starts its autostart VMs before it lets any
-client connect, including vswitchctl (daemonRunStateInit in src/remote/remote_daemon.c).
+Starting vswitchctl earlier does not help, because libvirtd starts these VMs before it accepts clients. See
+daemonRunStateInit in libvirt's src/remote/remote_daemon.c.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Collect the information about a host that `vswitchctl doctor` checks.
-
-Inside the daemon, this module uses the daemon's existing connections. Without a daemon, this module queries
-the kernel and the databases directly.
-"""
+"""Collect information about a host for `vswitchctl doctor`, with or without a running daemon."""
 
 from __future__ import annotations
 
@@ -171,8 +167,7 @@ class Doctor:
     def _count_foreign_flows(self, bridge: str) -> int:
         """Count the flows that other programs added to a bridge.
 
-        The daemon does not keep an up-to-date copy of learned flows, so their tables are read from the
-        switch.
+        Tables with learned flows are read from the switch, because their cached copy may be outdated.
         """
         foreign = self._loop.flows(bridge).foreign
         learned = self._loop.openflow.dump_tables(bridge, LEARNED_IDS)
@@ -198,7 +193,7 @@ def diagnose_without_daemon(
 def _read_protections(settings: Settings, reads: FactSources) -> tuple[ProtectionView, ...]:
     """Read the status of the safeguards, such as packet filters, that protect the host from VMs.
 
-    This function works without a daemon. It ignores read errors, because separate checks report them.
+    Read errors are ignored, because other checks report them.
     """
     bridges: dict[str, Owner] = {}
     with suppress(VswitchctlError, OSError):
@@ -249,7 +244,7 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
 
 @contextmanager
 def _record_read_error(unknown: dict[str, str], what: str) -> Iterator[None]:
-    """Catch a read error and store it in `unknown`. `vswitchctl doctor` reports it later."""
+    """Catch a read error, and save its message for the report of `vswitchctl doctor`."""
     try:
         yield
     except (VswitchctlError, OSError) as error:

@@ -11,9 +11,9 @@ from vswitchctl.model.state.host_facts import DatabaseFacts, HostFacts
 from vswitchctl.model.views.doctor import FindingView
 
 LARGE_DATABASE_BYTES = 512 * 2**20
-"""A database file that is larger than this number of bytes causes a warning.
+"""`vswitchctl doctor` warns if the database file exceeds this size in bytes.
 
-10,000 endpoints need only 3 MiB, and ovsdb-server(1) discards old transactions automatically.
+For comparison, 10,000 endpoints need only 3 MiB, because ovsdb-server(1) compacts the file.
 """
 
 _finding = partial(FindingView, area="database")

@@ -15,10 +15,9 @@ from vswitchctl.model.views.doctor import FindingView
 
 
 class HostCheck(NamedTuple):
-    """One check of `vswitchctl doctor`. It examines a snapshot of the host and performs no I/O.
+    """One check of `vswitchctl doctor`. The check must not perform I/O.
 
-    The output is sorted by `order`. To avoid duplicate reports, set `is_covered_by_health` if the daemon's
-    health monitor detects the same problems.
+    Set `is_covered_by_health` if the daemon's health monitor already reports the same problems.
     """
 
     run: Callable[[HostFacts], Iterable[FindingView]]
@@ -27,9 +26,9 @@ class HostCheck(NamedTuple):
 
 
 class RunningHost(NamedTuple):
-    """The data that a check needs to inspect the running Open vSwitch of a host.
+    """The input for checks that query a running Open vSwitch.
 
-    `desired` holds the devices and flows that the daemon last compiled for the host.
+    `desired` holds the devices and flows that the host should have.
     """
 
     name: str
@@ -48,7 +47,7 @@ class DoctorHooks(Hooks):
     switch_checks: tuple[Callable[[RunningHost], Iterable[FindingView]], ...] = ()
     """The daemon runs these checks against the live Open vSwitch. They may raise Unreachable."""
     ping_sizes: Callable[[Intent, str], Mapping[str, int]] = lambda _intent, _host: {}
-    """This hook tells `vswitchctl doctor` what to ping. It returns {address: packet size}.
+    """This hook returns {address: packet size} for the pings that `vswitchctl doctor` should send.
 
     The ping results are stored in `HostFacts.echoes`.
     """

@@ -39,8 +39,8 @@ def _check_permissions(file: FileFact) -> FindingView | None:
             remedy=f"change the owner: chown root {file.path}",
         )  # fmt: skip
     # Warn if users other than root can read a database file.
-    # Allow read access to sockets, because connecting requires write permission (unix(7)).
-    # Allow read access to directories, because each file has its own permissions.
+    # A readable socket is harmless, because connecting to it requires write permission (unix(7)).
+    # A readable directory is harmless, because the files in it have their own permissions.
     level = (
         "error"
         if mode & NON_OWNER_WRITE_BITS

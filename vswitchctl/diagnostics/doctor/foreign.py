@@ -1,4 +1,4 @@
-"""Report the ports, QoS records, mirrors, flows, meters and tc filters of other programs.
+"""Report objects that other programs created, such as ports, mirrors and flows.
 
 vswitchctl never changes these objects.
 """
@@ -72,8 +72,8 @@ def _check_mirrors(facts: HostFacts) -> Iterator[FindingView]:
 def _mirror_effect(mirror: MirrorFact) -> tuple[str, bool]:
     """Return a description of a port mirror's effect, and whether that effect is harmful.
 
-    Mirroring to a port blocks the normal traffic of that port. Mirroring to a VLAN leaks packets to all
-    vswitchctl ports, because they are trunk ports. See the table Mirror in ovs-vswitchd.conf.db(5).
+    A mirror's output port loses its normal traffic. An output VLAN leaks packets to all vswitchctl ports,
+    because they are trunks. See "Mirror" in ovs-vswitchd.conf.db(5).
     """
     label = f"'{mirror.name}'" if mirror.name else mirror.uuid
     name = f"{label} on bridge {mirror.bridge}"

@@ -27,7 +27,7 @@ ovsdb-server and `vswitchctl db status` abbreviate IDs in the same way.
 def findings(hosts: Iterable[HostView], asked: float, answered: float) -> Iterator[FindingView]:
     """Report split brain and clock skew between the hosts.
 
-    `asked` is the time at which the hosts were queried, and `answered` is the time at which they had replied.
+    `asked` and `answered` are timestamps from before and after the hosts were queried.
     """
     views = tuple(hosts)
     text = describe_split_brain({view.name: (view.database, view.address) for view in views})
@@ -45,8 +45,8 @@ SPLIT_REMEDY: Final = (
 )
 """The instructions for merging two database clusters after a split brain.
 
-The order of the steps matters. When a host joins a cluster, the host deletes every network that the cluster
-does not know. The user must therefore apply the topology files first.
+The user must apply the topology files first, because a joining host deletes all networks that its new cluster
+lacks.
 """
 
 
@@ -73,10 +73,10 @@ def problem_texts(hosts: Iterable[HostView], here: str) -> Iterator[str]:
 
 
 def group_hosts_by_cluster(followed: Mapping[str, tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-    """Group the hosts by the UUID of their database cluster. Omit hosts whose cluster is unknown.
+    """Group the hosts by the UUID of their database cluster.
 
-    The argument is {host name: (database, host address)}. For a cluster member, `database` is the cluster's
-    UUID. For a client, `database` is the address of its server.
+    The argument is {host name: (database, host address)}. `database` is either a cluster UUID or the address
+    of a database server.
     """
     clusters = {_strip_port(address): name for name, address in followed.values() if name and ":" not in name}
     hosts_by_database = defaultdict(list)

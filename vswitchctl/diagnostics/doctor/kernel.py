@@ -45,8 +45,7 @@ def _node_kinds(intent: Intent) -> set[str]:
 def _has_linux_bridges(facts: HostFacts) -> bool:
     """Check whether the topologies need Linux bridges.
 
-    They do if they declare a Linux bridge, or if they run VMs on the userspace datapath. `checksum_detour.py`
-    explains the second case.
+    VMs on the userspace datapath need them implicitly (see `checksum_detour.py`).
     """
     kinds = _node_kinds(facts.intent)
     userspace = any(

@@ -64,7 +64,7 @@ def site_status(
 def _links_of_faulty_vms(
     parts: Iterable[PartView], faults: Iterable[HealthView]
 ) -> set[tuple[str, str, str]]:
-    """Return the links that connect to a faulty VM interface and are not in sync."""
+    """Return the out-of-sync links of all faulty VM interfaces."""
     ends = {(fault.host, fault.topology, fault.name) for fault in faults if fault.kind == "vm-interface"}
     return {
         (part.host, part.topology, status.entity)
@@ -90,7 +90,7 @@ def _sync_problems(
             (part.host, part.topology, entity.entity) in faulty_entities for entity in unfinished
         )
         if part.status is not Status.IN_SYNC and not is_explained:
-            # Report a stale host only once, instead of once for each of its topologies.
+            # If a host's status is out of date, report one problem for all its topologies.
             topology = "" if part.status is Status.STALE else part.topology
             parts_by_reason[topology, part.status, part.reason].append(part)
     for (topology, status, reason), similar_parts in parts_by_reason.items():

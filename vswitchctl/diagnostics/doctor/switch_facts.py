@@ -82,7 +82,7 @@ def _read_mirrors(remote: str) -> Iterator[MirrorFact]:
             mirror = mirrors[uuid]
             # Open vSwitch ignores a mirror's output_vlan if the mirror has an output port.
             # Open vSwitch ignores a mirror whose output port belongs to another bridge.
-            # This code chooses the mirror's output like mirror_configure() in vswitchd/bridge.c.
+            # See mirror_configure() in vswitchd/bridge.c for how Open vSwitch selects a mirror's output.
             output = ports.get(_optional_text(mirror["output_port"]))
             yield MirrorFact(
                 bridge["name"],

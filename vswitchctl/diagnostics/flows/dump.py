@@ -10,10 +10,10 @@ from vswitchctl.drivers.openflow.observed import FlowDump
 
 
 class SharedFlowReader:
-    """Dumps the flows of a bridge. Concurrent callers share one dump, but nothing is cached.
+    """Reads the flows of a bridge, and lets concurrent callers share one flow dump.
 
-    The callback `moment` returns a version of the switch's state. If the version has changed since the
-    running dump began, the caller gets a new dump.
+    The callback `moment` returns the current version of the switch's state. Callers share a dump only if they
+    see the same version.
     """
 
     def __init__(self, read: Callable[[str], FlowDump], moment: Callable[[], Hashable]) -> None:

@@ -152,7 +152,7 @@ class HostNames:
         for (bridge, number), end in self.behind.items():
             names[bridge][number] = end
         for (bridge, number), owner in self.port_owners.items():
-            # If an interface owns the port, the port is the patch port of a VLAN subinterface.
+            # Give readable names to the ports of VLAN subinterfaces and of DHCP servers.
             if owner.entity.startswith("interfaces/"):
                 names[bridge][number] = f"patch port of {owner.entity.removeprefix('interfaces/')}"
             elif owner.entity.startswith("networks/"):
@@ -193,9 +193,9 @@ class HostNames:
         return self.bridges[name]
 
     def guarded(self, bridge: str, zone: int) -> tuple[Owner, int] | None:
-        """Return (interface, 0) for the interface that uses a conntrack zone, or None if it is unused.
+        """Find the interface that uses a conntrack zone. Return None if the zone is unused.
 
-        The 0 means "no specific ACL rule".
+        The result is (interface, rule number), and the rule number is always 0.
         """
         spec = self.bridges.get(bridge)
         stored = None if spec is None else self.intent.get(spec.owner.topology)
@@ -237,9 +237,9 @@ class HostNames:
         return Scope(frozenset(Owner(stored.topology.name, f"acls/{name}") for stored, name in matches))
 
     def port(self, text: str) -> Scope:
-        """Return a filter that finds the flows of the bridge port that the user has named.
+        """Return a filter for the flows of a bridge port.
 
-        The user can name an endpoint ('web1:eth0'), a connected node ('lan0', 'br-b'), a link or a device.
+        `text` identifies the port by its interface (such as 'web1:eth0'), node, link or device name.
         """
         topology, name = _split_topology_prefix(text)
         owners: set[Owner] = set()

@@ -48,10 +48,9 @@ def parse_headers(text: str) -> Headers:
 
 
 def split_in_port(text: str) -> tuple[str, str]:
-    """Split a match such as 'in_port=eth0,tcp' into the other fields ('tcp') and the port ('eth0').
+    """Separate the input port from a match. For example, 'in_port=eth0,tcp' gives ('tcp', 'eth0').
 
-    The port is split off because the match parser does not accept device names. Raise UserError if the text
-    is too long.
+    This step is needed because the match parser does not accept port names.
     """
     if len(text) > MAX_TEXT_LENGTH:
         raise UserError(

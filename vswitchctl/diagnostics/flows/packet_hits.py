@@ -1,7 +1,6 @@
-"""Find the flows that a packet hits: the matching flow with the highest priority in each table.
+"""Find the highest-priority flow that matches a packet in each table.
 
-Some fields of the packet are usually unknown, such as its ingress port. The result then includes the winning
-flow for every possible value of these fields.
+If some of the packet's fields are unknown, the result includes every flow that the packet could hit.
 """
 
 from __future__ import annotations
@@ -75,9 +74,9 @@ def find_hit_flows(flows: Iterable[tuple[FlowKey, FlowValue]], known: KnownField
 
 
 class _ShadowIndex:
-    """An index that detects flows that are shadowed by flows of higher priority.
+    """An index for finding flows that are shadowed by higher-priority flows.
 
-    The index groups flows by table and by matched fields, so that each group needs only one lookup.
+    For fast lookups, flows are grouped by their table and their match fields.
     """
 
     def __init__(self) -> None:
@@ -91,7 +90,7 @@ class _ShadowIndex:
         highest[values] = max(priority(key), highest.get(values, 0))
 
     def takes(self, key: FlowKey) -> bool:
-        """Check whether a flow is shadowed, because a higher-priority flow matches all of its packets."""
+        """Check whether a higher-priority flow matches every packet that this flow matches."""
         matches = _decode_match(key)
         for shape, highest in self._tables[table_id(key)].items():
             values_of_shape = [matches.get(field, (0, 0)) for field, _ in shape]
@@ -106,9 +105,9 @@ class _ShadowIndex:
 
 
 def _satisfies_all_clauses(clauses: Iterable[_Clause], level: int, wants: FieldMatches) -> bool:
-    """Check whether the fields in `wants` satisfy every clause of an OVS conjunctive match.
+    """Check whether the given field values satisfy every clause of a conjunctive match.
 
-    Only the clauses with the OpenFlow priority `level` are considered.
+    `level` is the OpenFlow priority of the clauses to check.
     """
     met = {
         clause_flow.number: clause_flow.of

@@ -21,9 +21,8 @@ class LanPaths:
     def beyond(self, uplink: str, vid: int | None, mac: str) -> Iterator[tuple[str, str]]:
         """Yield each (bridge, uplink) that receives a frame sent over the physical LAN from `uplink`.
 
-        The frame has the VLAN tag `vid` and the destination `mac`. The LAN is assumed to have learned all MAC
-        addresses, so it does not flood unicast frames. A MAC address that the topology does not list is
-        assumed to belong to an external machine.
+        The function assumes that the LAN never floods unicast frames. It treats an unknown destination `mac`
+        as an external machine.
         """
         network = self._network(uplink, vid)
         lans: Mapping[str, str] = self._links.lans.get(network or "", {})
@@ -46,12 +45,10 @@ class LanPaths:
                 yield bridge, peer_uplink
 
     def translators(self, uplink: str, vid: int | None, fields: Mapping[str, str]) -> list[tuple[str, str]]:
-        """Return the (bridge, uplink) of each remote gateway host that could apply NAT to a frame.
+        """Return the (bridge, uplink) of each remote gateway that could apply NAT to a frame.
 
-        Standby gateways are included, because they can become active at any time.
-
-        The frame must be addressed to the NAT gateway, and its external IP address must belong to an endpoint
-        in the topology. Otherwise the list is empty.
+        Standby gateways are included, because they can become active at any time. The list is empty unless
+        the frame's outside address belongs to an endpoint of the topology.
         """
         topology, network = self._topology, self._network(uplink, vid) or ""
         routers = group_routers_by_outside_network(topology).get(network, ())

@@ -45,7 +45,7 @@ DEFAULT_RATE_WINDOW = 1.0
 class FoundFlow(NamedTuple):
     """A flow in the result of a query.
 
-    `drift` says how the flow differs from the desired state, if the query asked for a comparison.
+    The optional field `drift` says how the flow differs from the desired state.
     """
 
     bridge: str
@@ -101,8 +101,7 @@ class Selection:
     def on(self, bridge: str, flows: Iterable[tuple[FlowKey, FlowValue]] | None = None) -> FlowTest:
         """Return a function that checks whether a flow of this bridge matches the query.
 
-        If the query describes a packet, pass all flows of the bridge in `flows`. The function can then reject
-        flows that are shadowed by a flow of higher priority.
+        To exclude shadowed flows from a query for a packet, pass all flows of the bridge in `flows`.
         """
         tests: list[FlowTest] = []
         topology = self._names.bridge(bridge).owner.topology
@@ -123,9 +122,9 @@ class Selection:
         return _combine_tests(tests)
 
     def owners(self, bridge: str) -> frozenset[bytes] | None:
-        """Return the 6-byte cookie prefixes that the query selects, or None if it allows any cookie.
+        """Return the 6-byte cookie prefixes that a matching flow can have, or None for any prefix.
 
-        The caller can use the prefixes to skip other flows quickly.
+        Callers use the prefixes as a fast first filter.
         """
         scopes = (scope for scope in self._scopes if not scope.tags and not scope.ports.get(bridge))
         alternatives = [_cookie_prefixes(scope) for scope in scopes]
@@ -197,7 +196,7 @@ def _build_rule_test(number: int, stored: Stored) -> FlowTest:
         for rule_cookie in cookies.rules_of(stored.topology, stored.places)
     ]
     marks, acls = {mark for rule, mark in rules if rule == number}, {mark[:6] for _, mark in rules}
-    # Match the route, the floating IP and the port forward that have the requested number.
+    # On a router, a rule number can refer to a route, a floating IP or a port forward.
     numbers = {first + number for first in (0, FLOATING_RULE, FORWARD_RULE)}
     rule_bytes = {
         rule_id.to_bytes(cookies.RULE_BITS // 8, "big")

@@ -32,8 +32,7 @@ _NO_DRIFT: Drift = ""
 class FlowService:
     """The thread-safe service that runs flow queries.
 
-    The service does not lock the reconcile loop. A query may wait for the switch, but never waits for
-    `vswitchctl apply` to finish.
+    Queries do not lock the reconcile loop, so they can run during `vswitchctl apply`.
     """
 
     def __init__(self, store: Database, loop: LoopHandle) -> None:
@@ -52,7 +51,7 @@ class FlowService:
     def names(self) -> HostNames:
         """Return the lookup tables that translate numeric IDs in flows to port and network names.
 
-        Concurrent queries share the result. Raise Unreachable if the current state cannot be read.
+        The tables are shared between threads. Raise Unreachable if the host's state cannot be read.
         """
         last_pass = self._loop.snapshot().last_pass
         ovs, towards = last_pass.desired.ovs, last_pass.desired.towards
@@ -86,7 +85,7 @@ class FlowService:
                 (match.bridge, match.flow.key): match.flow
                 for match in self._find_flows(bridges, query, selection, last)
             }
-            # The switch does not announce counter changes, so the query waits and reads the counters again.
+            # To measure traffic rates, wait and then read the flow counters a second time.
             threading.Event().wait(window)
         selected = sort_and_paginate(self._find_flows(bridges, query, selection, last), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)

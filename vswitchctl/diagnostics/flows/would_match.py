@@ -1,7 +1,6 @@
-"""Check whether a flow can match a packet, given only some of the packet's headers.
+"""Check whether a flow can match a partly specified packet, such as 'tcp,tcp_dst=80'.
 
-A flow can match if none of the given headers contradicts it. The user writes the headers as text, such as
-'tcp,tcp_dst=80'. The text may use the field names of ovs-fields(7) and the register names of vswitchctl.
+Unspecified fields can have any value. Field names come from ovs-fields(7) or from vswitchctl's registers.
 """
 
 from __future__ import annotations
@@ -74,10 +73,9 @@ A field is identified by its OpenFlow OXM class and field number.
 
 
 def known_fields(texts: Iterable[str], *, whole: bool = False) -> KnownFields:
-    """Parse packet descriptions such as 'ip_dst=10.1.0.5' or 'tcp,tcp_dst=80' into header values.
+    """Parse packet descriptions such as 'tcp,tcp_dst=80', or raise UserError if one is invalid.
 
-    If `whole` is true, add defaults: the packet is untagged, is not a fragment, and opens a new connection.
-    Raise UserError if a description is invalid.
+    If `whole` is true, unspecified fields get defaults: no VLAN tag, no fragmentation and a new connection.
     """
     fields: dict[Field, tuple[MaskedValue, ...]] = {}
     words = [word.strip() for text in texts for word in text.split(",") if word.strip()]
@@ -133,9 +131,9 @@ def _add_defaults(fields: dict[Field, tuple[MaskedValue, ...]]) -> None:
 def _restrict_field(
     fields: dict[Field, tuple[MaskedValue, ...]], field: Field, parts: tuple[MaskedValue, ...]
 ) -> None:
-    """Intersect the possible values of a header field with the values in `parts`.
+    """Restrict a header field to the given values.
 
-    Raise UserError if no value remains.
+    Raise UserError if the values contradict an earlier restriction.
     """
     former = fields.get(field, (MaskedValue(0, 0),))
     both = tuple(
@@ -269,10 +267,9 @@ def _parse_masked_integer(name: str, text: str, bits: int) -> MaskedValue:
 
 
 def oxm_fields(oxm: bytes) -> Iterator[tuple[int, int, int]]:
-    """Yield the ID, the value and the mask of each field in an OXM-encoded match.
+    """Yield (field ID, value, mask) for each field of an OXM-encoded match, without validating it.
 
-    The ID consists of the OXM class and the field number. The mask is -1 for an exact match. Malformed input
-    raises no exception.
+    The mask is -1 for an exact match.
     """
     offset, end = 0, len(oxm)
     while offset + 4 <= end:

@@ -25,5 +25,5 @@ def dhcp_cause(host: str, topology: str, network: str) -> str:
 
 
 def range_cause(topology: str, network: str) -> str:
-    """Return the root cause ID for an exhausted IP address range. All hosts use the same ID."""
+    """Return the root cause ID that means "this network has no free IP addresses"."""
     return f"address-range:{topology}/{network}"

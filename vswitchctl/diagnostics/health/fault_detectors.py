@@ -1,7 +1,6 @@
 """Define the interface of fault detectors, which check a switch for faults such as loops.
 
-The evidence on the switch, such as learned MAC addresses, expires. The daemon therefore runs the detectors
-periodically and logs each fault. `vswitchctl doctor` also runs them.
+The daemon runs the detectors periodically, because evidence such as learned MAC addresses expires.
 """
 
 from __future__ import annotations
@@ -37,20 +36,17 @@ class Detection:
     """The result of one run of a fault detector."""
 
     events: Mapping[FaultKey, NewEvent] = field(default_factory=dict)
-    """`events` maps each detected fault to an event. The daemon logs the events without duplicates."""
+    """`events` holds the event to log for each detected fault. The daemon skips duplicate events."""
     lasting_faults: Mapping[FaultKey, LastingFault] = field(default_factory=dict)
     findings: Callable[[Sequence[FindingView]], Iterable[FindingView]] = lambda _: ()
-    """This callback converts the detected faults to errors and warnings for `vswitchctl doctor`.
+    """This callback returns the errors and warnings that `vswitchctl doctor` shows for the faults.
 
-    It receives the results of the earlier `doctor` checks.
+    Its argument holds the results of the previous checks.
     """
     suspects: frozenset[Hashable] = frozenset()
     """`suspects` lists the possible faults that a probe packet still has to confirm."""
     probe: Callable[[], None] = lambda: None
-    """This callback sends probe packets to confirm suspected faults.
-
-    After the call, the daemon runs the fault detector again and only then logs the faults.
-    """
+    """This callback sends probe packets to confirm suspected faults before the daemon logs them."""
 
 
 FaultDetector = Callable[[], Detection]

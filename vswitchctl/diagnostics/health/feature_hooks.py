@@ -45,9 +45,9 @@ class FeatureHealth:
 
 @dataclass(frozen=True)
 class HealthHooks(Hooks):
-    """Registers a factory function, `create`, that builds the health checks of a feature.
+    """The hook that creates a feature's health checks.
 
-    The daemon calls the function once at startup. The function must not perform any I/O.
+    The daemon calls `create` once at startup. `create` must not perform I/O.
     """
 
     module: ClassVar[str] = "health"

@@ -56,10 +56,9 @@ class HealthMonitor:
         self._observations: dict[Observer, _Observation] = {}
 
     def views(self, kinds: Collection[PartKind] = ()) -> tuple[HealthView, ...]:
-        """Return the health of this host's components. `kinds` can limit the result, for example to uplinks.
+        """Return the health of this host's components, optionally only for the given `kinds`.
 
-        The call takes at most OBSERVATION_TIMEOUT. If a check cannot run, the health of its components is
-        'unknown'.
+        A check that fails or exceeds OBSERVATION_TIMEOUT gives the state 'unknown'.
         """
         snapshot = self._snapshot()
         observers = [

@@ -26,10 +26,10 @@ class HealthSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class Observer:
-    """A health check for all components of the given `kinds` on this host, such as all uplinks.
+    """A health check for a group of components, such as all uplinks of this host.
 
-    The monitor calls `observe` in a separate thread, and never twice at the same time. `observe` may raise
-    VswitchctlError or OSError. If the host has no such components, `observe` must not perform any I/O.
+    `observe` runs in a separate thread, one call at a time, and may raise VswitchctlError or OSError. It must
+    avoid I/O if there is nothing to check.
     """
 
     kinds: tuple[PartKind, ...]

@@ -12,7 +12,7 @@ from vswitchctl.model.views.status import PartCount, ProblemView
 
 
 def group_faults(views: Iterable[HealthView]) -> list[ProblemView]:
-    """Return one problem for each root cause, and list the dependent faults as its consequences."""
+    """Group the faults by root cause, and return one problem report for each group."""
     faults_by_cause = group_by_cause(view for view in views if view.is_fault)
     own_faults: dict[str, list[HealthView]] = defaultdict(list)
     consequences: dict[str, list[HealthView]] = defaultdict(list)

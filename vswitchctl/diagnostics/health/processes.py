@@ -26,7 +26,7 @@ def observers(sources: HealthSources, process_problems: Callable[[], tuple[str, 
     """
     return [
         Observer(("host",), partial(_observe_host, sources, process_problems), order=10),
-        # Never cache the health of Open vSwitch, or callers might query a switch that has stopped.
+        # Do not cache this check, so that callers notice at once when Open vSwitch stops.
         Observer(("switch",), partial(_observe_switch, sources), is_cached=False, order=20),
     ]
 

@@ -1,7 +1,7 @@
 """Decide which faults are consequences of other faults.
 
-Do not use methods or properties of HealthView here. `vswitchctl apply` avoids importing pydantic, so it
-passes plain objects that have only the data fields.
+Use only the data fields of HealthView in this module. `vswitchctl apply` passes objects without methods, to
+avoid importing pydantic.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def without_consequences(faults: Sequence[HealthView]) -> list[HealthView]:
 
 
 def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map the cause ID of each fault to its root cause ID. A root cause maps to itself."""
+    """Follow each fault's chain of causes, and return {cause ID: root cause ID}."""
     explanations = _find_explanations(faults_by_cause)
     roots = {}
     for cause in faults_by_cause:
@@ -40,10 +40,10 @@ def root_causes(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str
 
 
 def _find_explanations(faults_by_cause: Mapping[str, Sequence[HealthView]]) -> dict[str, str]:
-    """Map the ID of each secondary fault to the ID of the fault that caused it, without cycles.
+    """Return {fault ID: ID of the fault that caused it}. The mapping has no cycles.
 
-    Several faults can share one ID. If any of them has no known cause, the ID is left out, so that the user
-    still sees that fault.
+    If several faults share an ID, the ID is included only if all of them have a known cause. This keeps
+    unexplained faults visible.
     """
     explanations: dict[str, str] = {}
     for cause, faults in sorted(faults_by_cause.items()):

@@ -1,6 +1,6 @@
 """Check the health of uplinks, based on the link states of their network devices.
 
-This module reads the link states. The feature that implements each kind of uplink evaluates them.
+Each kind of uplink, such as a bond, has its own function that evaluates the link states.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Record when each VM NIC became active on this host, and its previous DHCP addresses."""
+"""Record the start time and the previous DHCP addresses of each VM NIC on this host."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ def is_running(domain: Domain) -> bool:
 
 
 class VmHistory(Watcher):
-    """Remembers when each VM NIC became active, and which DHCP addresses it had before.
+    """Stores the start time and the previous DHCP addresses of each VM NIC.
 
-    The reconcile loop updates this history. Any thread may read it.
+    The reconcile loop writes the data, and any thread may read it.
     """
 
     def __init__(self) -> None:

@@ -109,7 +109,7 @@ class InterfaceObserver:
         evidence = self._measure(parts, domains, snapshot)
         verdicts = [self._judge(part, domains, evidence) for part in parts]
         # If a VM seems faulty or cannot be probed, read its state from libvirt again.
-        # Querying libvirt again detects a VM that stopped during the health check.
+        # A VM may have stopped during the health check.
         # Link states must be polled, because libvirt sends no event when a link goes down.
         suspect_uuids = {
             domain.uuid

@@ -60,7 +60,7 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
 
 def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
     """Return the health of an interface that the topology lists but the running VM does not have."""
-    if expected.has_joined:  # If a NIC was added through libvirt, unplugging it is not an error.
+    if expected.has_joined:  # Users may unplug a NIC that is defined only in libvirt.
         return Verdict(Health.INACTIVE, f"the VM no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
     return Verdict(
@@ -84,8 +84,8 @@ def judge_nic(
             f"the VM has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: virsh domif-setlink {vm} {nic.mac} up",
         )
-    # The topology file overrides the network that the VM's XML specifies for a NIC.
-    # Warn if the topology file and the VM's XML name two different vswitchctl networks.
+    # If the topology file and the VM's XML put a NIC in different networks, the topology file wins.
+    # Warn if the VM's XML puts the NIC in the wrong vswitchctl network.
     names_our_network = nic.type == "network" and nic.source in own_networks
     is_moved = nic.source != expected.libvirt_network and (expected.has_joined or names_our_network)
     if is_moved and not expected.tag:
@@ -124,8 +124,8 @@ def judge_addresses(
 ) -> Verdict:
     """Check that a VM replied to the probes from its expected IP and MAC addresses.
 
-    `senders` maps each IP address that the VM used to the source MAC address. One working address for each IP
-    version is enough, because DHCP gives a client only one IPv4 address.
+    `senders` holds {source IP: source MAC} for the replies. One reply per IP version is enough, because DHCP
+    assigns only one IPv4 address.
     """
     interface = expected.interface
     addresses = [address.partition("/")[0] for address in interface.ip]

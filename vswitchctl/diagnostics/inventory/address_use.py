@@ -1,7 +1,6 @@
-"""List and count the IP addresses that are in use in each network.
+"""List and count the IP addresses in use in each network, including next hops and NAT addresses.
 
-The counts are computed from address ranges, so a large subnet is as fast to count as a small subnet. The
-caller supplies the topology's routes and NAT entries, because next hops and NAT also occupy addresses.
+Addresses are counted by range, so counting is fast even for large subnets.
 """
 
 from __future__ import annotations
