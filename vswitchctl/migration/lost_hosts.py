@@ -1,7 +1,7 @@
-"""Detect that a host has died while the database still assigns migrated VMs to it.
+"""Detect that a host has died after VMs migrated to it.
 
-For example, a VM migrates from its configured host A to host B. Then B crashes, and the VM is restarted on A.
-B cannot hand the VM back, so A has to detect that B is dead.
+For example, a VM migrates from host A to host B, and B crashes. If the VM restarts on A, the database still
+assigns it to B until A detects the crash.
 """
 
 from __future__ import annotations
@@ -43,10 +43,7 @@ class LostHosts:
         return bool(self._since)
 
     def mark_lost(self, guests: Iterable[Guest]) -> Iterator[Guest]:
-        """Yield all given VMs, and mark the VMs that this host must take back from a dead host.
-
-        A VM gets `lost=True` if it runs here while the database assigns it to the dead host.
-        """
+        """Yield all given VMs. Set `lost=True` on each VM that runs here but is assigned to a dead host."""
         now, before = time.monotonic(), self._since
         self._since = {}
         for guest in guests:

@@ -1,7 +1,6 @@
 """Determine the migration state of network namespaces that move between hosts.
 
-libvirt does not track namespaces. A namespace moves only when a user requests it, so the latest move in the
-database tells where the namespace is.
+The state comes from the database, because libvirt does not track namespaces.
 """
 
 from __future__ import annotations

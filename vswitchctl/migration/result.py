@@ -26,10 +26,10 @@ def with_record(
     names: Collection[str],
     aborted: Callable[[str], None],
 ) -> Generator[MigrationProgress, None, None]:
-    """Yield a migration's progress messages, and add its history record to the last message.
+    """Yield a migration's progress messages. The last message includes the migration record, if any.
 
-    VMs outside a topology have no history record. `names` holds the VM's name and UUID. If the migration is
-    aborted, this function calls `aborted(migration_id)`.
+    `names` holds the VM's name and UUID. The callback `aborted` receives the migration ID if the migration is
+    aborted.
     """
     is_recorded = any(
         isinstance(node, Vm) and node.domain in names

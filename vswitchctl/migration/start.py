@@ -1,7 +1,6 @@
 """Start the migration of one VM or namespace, or the evacuation of a whole host.
 
-libvirt moves the VMs. `migration/coordinator.py` moves their network configuration, regardless of which tool
-started the migration.
+libvirt moves the VMs, and `migration/coordinator.py` moves their network configuration.
 """
 
 from __future__ import annotations
@@ -40,10 +39,10 @@ REMOTE_LIBVIRT_REMEDY = (
     "libvirt daemons: 'systemctl enable --now virtproxyd-tls.socket'). Alternatively, connect over SSH "
     "with --uri qemu+ssh://"
 )
-"""The advice that is shown if libvirt on the destination host accepts no remote connections.
+"""The instructions for enabling remote connections to libvirt on the destination host.
 
-The commands stop libvirtd first, because systemd cannot start a socket for a running service (socket_start in
-src/core/socket.c). They stop its sockets too, so that an incoming connection cannot restart libvirtd.
+systemd cannot start the TLS socket while libvirtd runs (socket_start in src/core/socket.c). The commands
+therefore first stop libvirtd and all sockets that could restart it.
 """
 
 

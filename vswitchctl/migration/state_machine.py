@@ -102,13 +102,13 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
         if guest.state in (GuestState.LEAVING, GuestState.ABSENT) and len(candidates) == 1:
             number = 1 + max((move.number for move in guest.moves), default=0)
             return Move(host, guest.topology, guest.node, number, candidates[0], guest.base)
-        # While a VM is paused for a migration, keep the record of its previous migration.
+        # Leave the migration record unchanged while the VM is paused for a migration.
         # Avoid database writes during a VM's downtime, because every host must process them.
         return None if host == guest.home and guest.state is not GuestState.COMING else own_move
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
     # If a migration failed and the VM still runs here, delete the record of that migration.
-    # Delete the migration record if the VM runs on its original host again after a host failure.
+    # If a crashed host's VM was restarted on its original host, delete the VM's migration record.
     takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
     return None if takes_back and guest.state is GuestState.RUNNING else own_move
 
@@ -122,13 +122,12 @@ def _made_last_handover(host: str, guest: Guest) -> bool:
 
 
 def _destination_candidates(host: str, guest: Guest) -> list[str]:
-    """Return the possible destination hosts of a migrating VM.
+    """Return the hosts that report that the VM is migrating to them.
 
-    A host qualifies if it has announced that the VM is arriving. While the VM still exists here, the
-    destination must also have a port for the VM. This condition excludes hosts that run a clone.
+    While the VM still exists here, skip hosts without a port for it, because they may be running a clone.
 
-    A host may crash after its announcement. If several hosts qualify, or the VM is shut off here, the
-    function therefore accepts only hosts that already run the VM.
+    A report may come from a host that has since crashed. If several hosts remain or the VM is gone from this
+    host, return only hosts that already run the VM.
     """
     is_absent = guest.state is GuestState.ABSENT
     arrivals = [
@@ -142,8 +141,7 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
     """Check whether this host's record of a VM's migration is obsolete.
 
-    A VM's migration records form a chain that starts at its original host, `home`. If that host deletes the
-    first record, the whole chain is obsolete.
+    All records become obsolete when the VM's original host (`home`) deletes its own record.
     """
     return own_move.host != home and not any(move.host == home for move in moves)
 

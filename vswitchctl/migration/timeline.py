@@ -55,11 +55,7 @@ def find_last_handover(guest: Guest) -> Move | None:
 
 
 def with_reached_steps(record: MigrationView, guest: Guest, ms: int) -> MigrationView:
-    """Return a copy of a migration record with the newly completed steps added.
-
-    The possible steps are creating the VM's port, assigning the VM to the destination host, and resuming the
-    VM.
-    """
+    """Return a copy of a migration record with newly completed steps, such as port creation, added."""
     if guest.ported:
         record = with_step(record, Step.PORT_MADE, ms)
     if guest.at == record.to_host:
@@ -73,9 +69,9 @@ def _is_running_with_ports(guest: Guest) -> bool:
 
 
 def with_outcome(record: MigrationView, guest: Guest | None) -> MigrationView:
-    """Mark a migration record as finished or failed if the migration has ended, and return it.
+    """Return the migration record, marked as finished or failed if the migration has ended.
 
-    `guest` is the migrating VM or namespace, or None if it was removed from the topology.
+    `guest` is None if the VM or namespace was removed from the topology.
     """
     if guest is None:
         return _with_failure(record, Outcome.FAILED, "the VM or namespace is no longer in its topology")

@@ -1,7 +1,6 @@
 """Determine whether each VM is running on this host, arriving, leaving or absent.
 
-This code runs during a migration, so it must be fast. It caches topology data and skips the VMs of other
-hosts.
+This code runs during live migrations, so it must be fast.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ _Key = tuple[str, str]
 
 
 class _DeclaredVm(NamedTuple):
-    """A VM as the topology file defines it, before any migration.
+    """A VM's original host (`home`), bridge (`base`) and NICs, as defined in the topology file.
 
-    `home` is the VM's host, `base` is its bridge, and `nics` lists (domain, MAC address) pairs.
+    Each NIC is a (domain, MAC address) pair.
     """
 
     node: str
@@ -39,10 +38,7 @@ class _DeclaredVm(NamedTuple):
 
 
 class VmStateReader:
-    """Determines which VMs are running on a host, migrating to it or migrating away from it.
-
-    The class combines the topology file, libvirt's state and the migration records. It is not thread-safe.
-    """
+    """Determines which VMs are running on, arriving at or leaving a host. It is not thread-safe."""
 
     def __init__(self, host: str) -> None:
         self._host = host

@@ -72,10 +72,9 @@ def cookie(value: FlowValue) -> int:
 
 
 class PartedTable(Mapping[FlowKey, FlowValue]):
-    """A mapping of a bridge's flows that is stored in many small chunks.
+    """The flows of a bridge, stored in small chunks.
 
-    A new version of the table reuses the unchanged chunks, so two versions can be compared quickly. The
-    chunks are merged only when a caller needs the whole table.
+    Successive versions of the table share their unchanged chunks, which makes comparisons fast.
     """
 
     def __init__(self, apps: Mapping[str, Mapping[Hashable, FlowTable]]) -> None:
@@ -125,18 +124,13 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
     def owned(self, owners: AbstractSet[bytes]) -> int:
         """Count the flows whose cookie starts with one of the prefixes in `owners`.
 
-        Each prefix identifies an object such as an ACL (see `pipeline.cookies.beginning`). All flows in one
-        chunk of the table have the same prefix, so only the first flow is checked.
+        Flows are stored in chunks with a common cookie prefix, so checking one flow per chunk is enough.
         """
         parts = (part for parts in self.apps.values() for part in parts.values() if part)
         return sum(len(part) for part in parts if next(iter(part.values()))[:6] in owners)
 
     def changed_since(self, before: PartedTable) -> tuple[FlowTable, FlowTable]:
-        """Compare this flow table with an older version, and return (old flows, new flows).
-
-        The table is stored in chunks. The result contains all flows of the changed chunks, and no other
-        flows.
-        """
+        """Return (old flows, new flows) for the chunks of this table that differ from an older version."""
         old_flows: FlowTable = {}
         new_flows: FlowTable = {}
         for app in before.apps.keys() | self.apps.keys():

@@ -1,7 +1,6 @@
-"""Represent an OpenFlow meter (rate limit) as bytes, so that meters are compared without parsing.
+"""Represent OpenFlow meters (rate limits) as bytes, so that they can be compared without parsing.
 
-A meter's value contains the flags (2 bytes) and then the bands in wire format (ofp_meter_mod, OpenFlow 1.4.1
-section 7.3.4.4).
+Two bytes of flags are followed by the bands, as in ofp_meter_mod (OpenFlow 1.4.1 section 7.3.4.4).
 """
 
 from __future__ import annotations
@@ -40,16 +39,15 @@ SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
 
 PACKET_IN_SLOT = 7
-"""The last meter ID in each block of eight IDs is reserved for rate-limiting packet-in messages.
+"""Meter IDs are allocated in blocks of eight. This offset is reserved for packet-in meters.
 
-Each tenant has one packet-in meter. Its block number is derived from the tenant's lowest VLAN tag.
+Each tenant has one packet-in meter. The tenant's lowest VLAN tag selects the block.
 """
 
 NUMBERS = range(len(OURS) // SLOTS)
-"""The valid indexes for a block of eight meter IDs.
+"""Meter IDs are allocated in blocks of eight. This range holds the valid block numbers.
 
-Each rate-limited interface or uplink gets one block. Meter IDs are local to a bridge, so different topologies
-can use the same index.
+Different topologies can use the same block, because meter IDs are local to a bridge.
 """
 
 
@@ -62,10 +60,9 @@ class Meter(NamedTuple):
 
 
 def meter_id(number: int, slot: int) -> int:
-    """Return the OpenFlow meter ID for one rate limit of an interface or uplink.
+    """Return the OpenFlow meter ID for a block number and an offset (`slot`) in that block.
 
-    Each interface or uplink has a block of eight IDs. `number` identifies the block, and `slot` is the offset
-    within the block (0 to 7).
+    Each rate-limited interface or uplink has a block of eight IDs.
     """
     return OURS.start + number * SLOTS + slot
 
@@ -80,9 +77,9 @@ def limits_packet_ins(identifier: int) -> bool:
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:
-    """Remove the packet-in meters whose IDs are too high for the datapath.
+    """Remove the packet-in meters whose IDs exceed the datapath's highest meter ID.
 
-    This is safe, because the bridge also has an overall rate limit for packet-in messages.
+    The bridge's overall rate limit for packet-in messages still applies.
     """
     if highest_id >= OURS.stop:
         return meters

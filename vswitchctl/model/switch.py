@@ -83,10 +83,7 @@ class Membership(NamedTuple):
 
 
 SERVICE = 0xFF
-"""A special overlay ID that keeps a frame from being forwarded to other bridges.
-
-The ID is used for the traffic of the built-in DHCP and DNS server.
-"""
+"""A reserved overlay ID that keeps the DHCP and DNS server's traffic on the local bridge."""
 
 Prefix = tuple[int, int]
 """An IP prefix as (address, prefix length), with the address stored as an integer."""
@@ -176,10 +173,10 @@ class AclRule:
 
 
 class Coverage(NamedTuple):
-    """Says which kinds of rules a port's ACLs contain.
+    """Summarises a port's ACLs for each direction (in and out).
 
-    `covers_in` is true if there are inbound rules. Inbound traffic is then denied by default. `rejects_in` is
-    true if an inbound rule has the action 'reject'. The `_out` fields mean the same for outbound rules.
+    `covers_*` is true if the direction has any rule, which makes 'deny' the default. `rejects_*` is true if
+    the direction has a 'reject' rule.
     """
 
     covers_in: bool
@@ -333,8 +330,7 @@ class KnownMac(NamedTuple):
 class SentOn:
     """A temporary MAC table entry for a VM that is migrating to this host.
 
-    The old host relays the VM's traffic during the migration. The traffic arrives on the port `link` and is
-    sent to the VM's port `ofport`.
+    The entry forwards traffic from the VM's old host (port `link`) to the VM (port `ofport`).
     """
 
     tag: int
@@ -412,7 +408,10 @@ class Neighbour:
 
 
 CONNECTED_ROUTE = 0
-"""The route ID for a NAT router's directly connected external subnets. Static routes start at 1."""
+"""The route ID for external subnets that are directly connected to a NAT router.
+
+The IDs of static routes start at 1.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,8 +457,7 @@ class FloatingRange:
 class FloatingSource:
     """Allows the MAC address `mac` to claim a virtual IP address within `prefix`.
 
-    The network's gateway then learns to send the traffic for the virtual IP to `mac`. `gateway` is the
-    gateway's MAC address.
+    `gateway` is the MAC address of the network's gateway.
     """
 
     tag: int
@@ -472,10 +470,10 @@ class FloatingSource:
 
 @dataclass(frozen=True, slots=True)
 class NextHop:
-    """An external router whose MAC address is learned through ARP or neighbour discovery.
+    """An external router whose MAC address is learned through ARP or neighbour discovery (ND).
 
-    `mac` is a placeholder, which the bridge replaces with the real MAC address when a packet leaves through
-    the uplink. `gateway` holds the source IP and MAC address for the ARP or ND requests.
+    `mac` is a placeholder for the learned address. `gateway` holds the source IP and MAC address of the ARP
+    or ND requests.
     """
 
     tag: int
@@ -519,8 +517,7 @@ class NextHopProbe:
 class SwitchRouter:
     """One bridge's copy of a distributed router, with its networks, routes and neighbours.
 
-    Each packet is routed on the first bridge that it enters. `number` is a 32-bit ID that is derived from the
-    router's name.
+    `number` is a 32-bit ID that is derived from the router's name.
     """
 
     number: int
@@ -581,8 +578,7 @@ class LanWatch:
 class ServedAddress(NamedTuple):
     """An IP address of a network's DHCP and DNS server.
 
-    `routed` is true if the server shares the address with the network's gateway. The server then receives
-    only the packets for its own TCP and UDP ports.
+    If `routed` is true, the gateway has the same address, and only DHCP and DNS packets go to the server.
     """
 
     version: int
@@ -594,8 +590,8 @@ class ServedAddress(NamedTuple):
 class SwitchService:
     """A network's DHCP and DNS server on this bridge.
 
-    The server advertises its address `link_local` as the IPv6 default router. `gateway` is the MAC address of
-    the network's router, or 0 if there is no router.
+    `link_local` is the source address of its IPv6 router advertisements. `gateway` is the MAC address of the
+    network's router, or 0 if there is no router.
     """
 
     owner: Owner
@@ -705,7 +701,7 @@ class Underlay(NamedTuple):
 
 
 class TunnelPacket(NamedTuple):
-    """The header values by which the userspace datapath recognises a tunnel packet to decapsulate."""
+    """The userspace datapath decapsulates packets that have these header values."""
 
     mac: int
     version: int
@@ -727,12 +723,10 @@ NO_FEATURE_RESULTS: Mapping[str, Any] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class Switch:
-    """The input for generating the OpenFlow flows of one bridge.
+    """The input for generating a bridge's flows. Tuples are sorted to make the output deterministic.
 
-    All tuples are sorted, so that the generated flows are deterministic.
-
-    `carried` lists the ports whose connections were transferred here by a VM migration. `underlay` is set for
-    the bridge that connects the tunnels to a NIC. `bond` is true for a bridge that only holds a bond.
+    `carried` lists the ports that have conntrack entries from a VM migration. `underlay` is set only on an
+    underlay bridge, and `bond` only on a bond's dedicated bridge.
     """
 
     name: str

@@ -1,7 +1,6 @@
 """Re-export the models of the topology file, which are defined in `model/document/`.
 
-The models check the type and the range of each key. `topology/validate.py` runs the checks that need the
-whole document, such as the search for duplicate addresses.
+The models validate single values. `topology/validate.py` validates the document as a whole.
 """
 
 from __future__ import annotations

@@ -36,10 +36,9 @@ The types belong to multicast listener discovery (RFC 2710, RFC 3810) and to rou
 """
 
 UNFOLLOWED = {1: (9, 10, 17, 18), 58: (139, 140)}
-"""The harmless ICMP and ICMPv6 types that conntrack cannot track and therefore marks as invalid.
+"""The harmless ICMP and ICMPv6 types that conntrack marks as invalid, by IP protocol number.
 
-The keys are IP protocol numbers. The types are router discovery (RFC 1256), address mask (RFC 950) and node
-information (RFC 4620).
+They are router discovery (RFC 1256), address mask (RFC 950) and node information (RFC 4620).
 """
 
 
@@ -176,8 +175,7 @@ AnyPeer = Annotated[Peer, BeforeValidator(_expand_peer)]
 MAX_LOG_RATE = 1000
 """The maximum log rate of an ACL rule, in lines per second.
 
-Each log line needs one OpenFlow packet-in message. A bridge sends at most this many packet-in messages per
-second for each tenant.
+The value equals a tenant's packet-in rate limit, because each log line needs one packet-in message.
 """
 
 

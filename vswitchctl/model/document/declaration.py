@@ -1,7 +1,7 @@
 """Provide `key()`, which defines a YAML key of the topology file.
 
-Each key is defined once. Serialisation, the JSON Schema, the documentation, error messages and version checks
-all use that definition. See docs/design/topology-keys.md.
+The JSON Schema, the documentation and the version checks are derived from these definitions. See
+docs/design/topology-keys.md.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ def probe_mac(topology: str, host: str) -> str:
 
 
 def vlan_probe_station(topology: str, uplink: str) -> int:
-    """Return a 32-bit hash that identifies an uplink in the MAC addresses of its VLAN test frames."""
+    """Return a 32-bit ID for an uplink. VLAN test frames carry this ID in their MAC addresses."""
     return int.from_bytes(hashlib.blake2b(f"{topology}/{uplink}".encode(), digest_size=4).digest())
 
 

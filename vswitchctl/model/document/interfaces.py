@@ -54,12 +54,9 @@ class AllowedPair(Entity):
 
 
 class NicSettings(Entity):
-    """The base class for the settings that interfaces and port groups have in common.
+    """The base class for settings that interfaces and port groups share. Add new shared settings here.
 
-    Add new common settings here. If a VM's libvirt XML selects a port group, the NIC inherits these settings
-    from the group.
-
-    Some older settings, such as `acls`, are defined in both subclasses, because the two definitions differ.
+    A few settings, such as `acls`, differ slightly and are therefore defined in each subclass.
     """
 
 
@@ -258,7 +255,7 @@ class Interface(NicSettings):
     @model_validator(mode="before")
     @classmethod
     def _with_auto(cls, data: Any) -> Any:
-        """Remove 'auto' from `ip`, and set the field `chosen` to request automatic IP addresses."""
+        """Convert the keyword 'auto' in the `ip` list to a request for automatic IP addresses."""
         if not isinstance(data, Mapping) or "ip" not in data:
             return data
         entries = data["ip"] if isinstance(data["ip"], list | tuple) else (data["ip"],)

@@ -124,10 +124,9 @@ class Range(NamedTuple):
 
     @property
     def shares(self) -> int:
-        """Return the number of hash buckets that spread clients over the addresses of the NAT pool.
+        """Return the number of hash buckets for assigning clients to the addresses of the NAT pool.
 
-        A client's bucket is its IP address modulo this number, which is always a power of two. If the pool
-        size is not a power of two, extra buckets even out the load.
+        The number is a power of two. It can exceed the pool size, so that the load is spread evenly.
         """
         size = self.last - self.first + 1
         return size if size.bit_count() == 1 else min(MAX_POOL, 4 << size.bit_length())
@@ -165,17 +164,15 @@ class Helper(NamedTuple):
 HELPERS = (Helper("ftp", "tcp", 21), Helper("tftp", "udp", 69))
 
 HELPER_MARK_BIT = 7
-"""The ct_mark bit that flags NAT connections with a conntrack helper (FTP or TFTP).
+"""The ct_mark bit that flags FTP and TFTP connections through NAT, including data connections.
 
-A data connection inherits the bit from its control connection. See `model/state/conntrack.py` for the lower
-bits.
+`model/state/conntrack.py` defines the lower bits.
 """
 
 FLOATING_RULE, FORWARD_RULE, SOURCE_RULE = 0x4000, 0x6000, 0x8000
-"""Offsets for numbering a router's floating IPs, port forwards and source NAT in flow cookies.
+"""The base rule numbers for floating IPs, port forwards and source NAT in flow cookies.
 
-For example, the flows of the second port forward have `FORWARD_RULE + 2` in their cookies. Static routes are
-numbered without an offset.
+For example, a router's second port forward has the rule number `FORWARD_RULE + 2`.
 """
 
 EXHAUSTED_RULE = SOURCE_RULE + 1
@@ -186,10 +183,9 @@ INSIDE_SOURCE_RULE = SOURCE_RULE + 2
 
 
 def rule_path(rule: int) -> str:
-    """Convert the rule number in a flow's cookie to the path of a router setting.
+    """Convert the rule number in a flow's cookie to a path in the router's configuration.
 
-    For example, the second port forward has the path 'forwards/2', and the third static route has the path
-    '3'. Source NAT has an empty path.
+    Examples are 'forwards/2' for the second port forward and '3' for the third static route.
     """
     if rule >= SOURCE_RULE:
         return ""
@@ -199,8 +195,8 @@ def rule_path(rule: int) -> str:
 
 
 def place_in_list(rule: int) -> int:
-    """Return the 1-based index of the route, floating IP or port forward that produced a flow.
+    """Convert a cookie's rule number to a 1-based list position, such as 2 for the second route.
 
-    `rule` is the rule number from the flow's cookie. The result is 0 for source NAT.
+    Return 0 for source NAT.
     """
     return int(rule_path(rule).rpartition("/")[2] or 0)

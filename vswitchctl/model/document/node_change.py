@@ -60,10 +60,9 @@ def is_of(link: Link, node: str) -> bool:
 
 
 def node_document(topology: Topology, name: str) -> NodeDocument | None:
-    """Return a VM or namespace with its links and its automatically assigned IP addresses.
+    """Return the definition of a VM or namespace with its links and addresses, or None if not found.
 
-    Return None if the node does not exist. The node's `standalone` field is always false in the result.
-    Saving the node sets the field again.
+    The `standalone` flag is cleared, because saving the node sets the flag again.
     """
     node = topology.nodes.get(name)
     if not isinstance(node, EndpointNode):

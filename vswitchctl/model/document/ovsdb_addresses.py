@@ -19,8 +19,7 @@ _ADDRESS_PATTERN = re.compile(
 )
 """Matches an OVSDB server address such as 'ssl:192.0.2.1:6643'. Protocol and port are optional.
 
-Group 1 is the protocol, and group 5 is the port. The IP address is in group 2 (IPv6 in brackets), group 3
-(IPv4) or group 4 (IPv6 without brackets).
+The groups are: protocol, bracketed IPv6 address, IPv4 address, bare IPv6 address, port.
 """
 
 
@@ -69,8 +68,8 @@ def parse_server_address(text: str) -> ServerAddress:
 def member_address(text: str) -> ServerAddress:
     """Parse the address of a database cluster member, or raise UserError if it is invalid.
 
-    The protocol and the port are optional, so '192.0.2.1' means ssl:192.0.2.1:6643. Host names are rejected,
-    because the members store each other's addresses in the database.
+    '192.0.2.1' is short for 'ssl:192.0.2.1:6643'. Host names are not allowed, because all members share the
+    stored address.
     """
     match = _ADDRESS_PATTERN.fullmatch(text)
     try:

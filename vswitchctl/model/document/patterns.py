@@ -1,7 +1,6 @@
-"""JSON Schemas for values in a topology file, such as IP addresses and rates.
+"""JSON Schemas that let text editors check values in a topology file, such as IP addresses.
 
-Text editors use the schemas to check a file. vswitchctl's own validation may be stricter. To attach a schema
-to a key of the file, use `key(schema=...)`.
+vswitchctl's own validation may be stricter.
 """
 
 from __future__ import annotations

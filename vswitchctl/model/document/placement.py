@@ -1,8 +1,7 @@
 """Determine the host of each node of a topology, and the topology's tunnel endpoints (VTEPs).
 
-A remote switch is an Open vSwitch on a computer without a vswitchctl daemon. This module treats a remote
-switch like a host, because the switch has its own nodes, tunnels, devices and conntrack zones. The difference
-is that the daemon of another host manages the switch.
+A remote switch (an Open vSwitch without a local vswitchctl daemon) counts as a host here, because it has its
+own nodes and tunnels.
 """
 
 from __future__ import annotations
@@ -22,10 +21,9 @@ Such a topology runs on the host where it was first applied.
 
 
 class RemoteSwitch(NamedTuple):
-    """An Open vSwitch on a computer that runs no vswitchctl daemon.
+    """An Open vSwitch that is controlled remotely by the daemon on the host `manager`.
 
-    The daemon on the host `manager` controls the switch remotely. `address` is the switch's tunnel IP
-    address, if it has one. `sessions` maps each bridge to its OpenFlow address.
+    `address` is the switch's tunnel IP address, if any. `sessions` maps each bridge to its OpenFlow address.
     """
 
     manager: str
@@ -62,8 +60,8 @@ def _only_host(topology: Topology) -> str | None:
 def placement(topology: Topology) -> Mapping[str, str]:
     """Map each node to the host or remote switch that it runs on.
 
-    By default, a node runs on the same host as its bridge. If the topology lists no hosts, all nodes map to
-    the placeholder `HOME`. Overlays, LANs and nodes with an unknown host are omitted.
+    Nodes without a single known host, such as overlays, are omitted. If the topology lists no hosts, all
+    nodes map to `HOME`.
     """
     if not topology.hosts:
         return dict.fromkeys(topology.nodes, HOME)
@@ -87,7 +85,7 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
         a, b = (split_end(end)[0] for end in link.ends)
         neighbours[a].append(b)
         neighbours[b].append(a)
-    # By default, a node runs on the same host as the node that it is linked to.
+    # Place each node without an explicit host on the host of its neighbour.
     # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
     queue = list(node_hosts)
     for bridge in queue:
@@ -122,7 +120,7 @@ def daemons(topology: Topology) -> Mapping[str, str]:
 def _declared_location(node: Node, only: str | None) -> str | None:
     """Return the host or remote switch that the topology file specifies for a node, or None.
 
-    If the topology has a single host, pass its name as `only`. Bridges then default to that host.
+    The argument `only` is the default host for bridges in a single-host topology.
     """
     if isinstance(node, Bridge):
         return node.switch or node.host or only
@@ -140,10 +138,9 @@ def tunnel_addresses(topology: Topology) -> Mapping[str, str]:
 
 
 def is_here(place: str | None, host: str, home: str) -> bool:
-    """Check whether a node that is assigned to the host `place` runs on `host`.
+    """Check whether a node's location, `place`, is the given host.
 
-    An empty `place` stands for the default host, `home`. If there is no default host, the node runs on any
-    host.
+    An empty location defaults to `home`. If both are empty, every host matches.
     """
     return place is not None and (place or home or host) == host
 

@@ -116,7 +116,7 @@ def _parse_rate(value: Any) -> str:
             f"valid rate such as {min(MAX_METER_VALUE, max(1, bits // 1000))}kbit"
         )
     number, unit = _split_number_and_unit(_text(value), _BITS)
-    # Older hosts refuse rates such as 4.1mbit because of a rounding error, so store those rates in kilobits.
+    # Convert rates such as 4.1mbit to kbit, to avoid a rounding bug in older vswitchctl releases.
     return number + unit if int(float(number) * _BITS[unit]) == bits else f"{bits // 1000}kbit"
 
 

@@ -16,9 +16,8 @@ def parse_version(version: str) -> tuple[int, ...]:
 class Release:
     """The oldest vswitchctl release that supports a key of the topology file.
 
-    If a host runs an older release, the user sees the error `message` and the advice `remedy`. Both are
-    format strings that may use `{keys}`, `{hosts}` and `{version}`. If the default texts are sufficient,
-    write `key(since="0.5.0")` instead of using this class.
+    `message` and `remedy` are the error texts for hosts that are too old. They may contain `{keys}`,
+    `{hosts}` and `{version}`.
     """
 
     version: str
@@ -33,7 +32,7 @@ class Release:
     The default is true, because every host must be able to parse every topology.
     """
     first_use_only: bool = False
-    """If true, host versions are checked only when a topology first uses a feature of this release."""
+    """If true, skip the version check for topologies that already use this release's features."""
 
 
 NAT: Final = Release(

@@ -1,9 +1,7 @@
 """Convert IP addresses, MAC addresses, lists and integers from user input to a standard form.
 
-Subnets must have a prefix length. Otherwise, a deny rule for '10.1.0.0' would block one address instead of
-the intended subnet.
-
-Topologies from the database are checked less strictly, so that an upgrade does not break them.
+Subnets need a prefix length, so that they are not mistaken for single addresses. Stored topologies are
+checked less strictly, so that they still load after an upgrade.
 """
 
 from __future__ import annotations
@@ -25,10 +23,9 @@ def _is_stored(info: ValidationInfo) -> bool:
 
 
 def _clean_address(value: str, info: ValidationInfo) -> str:
-    """Strip the whitespace around an IP address, and reject an IPv6 zone ID such as '%eth0'.
+    """Strip whitespace from an IP address, and reject an IPv6 zone ID such as '%eth0'.
 
-    A zone ID names a device of only one host (RFC 4007). In a stored topology, the zone ID is removed instead
-    of rejected.
+    Zone IDs are valid on only one host (RFC 4007). In stored topologies, they are silently removed.
     """
     text = value.strip()
     if "%" not in text:
@@ -47,11 +44,10 @@ _HOST_BITS: Final = {
 
 
 def as_numbers(text: str) -> tuple[int, int] | None:
-    """Quickly parse an address such as '10.1.0.11/24' into two integers: address and host mask.
+    """Parse an address such as '10.1.0.11/24' into two integers: address and host mask.
 
-    This function is ten times as fast as the `ipaddress` module, but returns None unless the text is in
-    canonical form (RFC 5952 for IPv6). It also returns None for IPv6 addresses that end in dotted decimal,
-    because inet_ntop(3) and `ipaddress` format them differently.
+    This function is ten times as fast as `ipaddress`, but returns None for non-canonical text (RFC 5952). It
+    also rejects forms like '::ffff:1.2.3.4', which inet_ntop(3) and `ipaddress` print differently.
     """
     address, _, length = text.partition("/")
     family = AF_INET6 if ":" in address else AF_INET

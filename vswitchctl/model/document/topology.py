@@ -251,8 +251,7 @@ class Topology(Entity):
     def endpoint_mac(self, end: str) -> str:
         """Return the MAC address of the interface 'node:interface'.
 
-        If no address is declared, a VM uses the MAC address of its NIC, and a namespace uses an address that
-        is derived from the interface name.
+        The default is the NIC's address for a VM, and a generated address for a namespace.
         """
         node_name, _, interface_name = end.partition(":")
         interface = self.interface(end)

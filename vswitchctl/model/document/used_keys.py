@@ -16,9 +16,9 @@ KeyPath = tuple[str | int, ...]
 
 
 def required_releases(part: object) -> dict[Release, set[str]]:
-    """Return {release: YAML keys} for the keys that only newer vswitchctl releases support.
+    """Find the vswitchctl releases that a topology, or a section of it, requires.
 
-    The function searches `part`, which can be a whole topology or any section of a topology.
+    The result maps each release to the YAML keys that require it.
     """
     releases: dict[Release, set[str]] = {}
     for release, name in _find_releases(_unpack([part])):
@@ -27,7 +27,7 @@ def required_releases(part: object) -> dict[Release, set[str]]:
 
 
 def _find_releases(entities: list[Any]) -> Iterator[tuple[Release, str]]:
-    """Yield (minimum release, YAML key) for each version-dependent key that the objects use.
+    """Yield (release, YAML key) for each key in use that requires a minimum vswitchctl release.
 
     For speed, all objects of the same type are checked together.
     """
@@ -58,9 +58,9 @@ def _unpack(values: Iterable[Any]) -> list[Any]:
 
 
 def endpoint_references(entity: BaseModel, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
-    """Search a topology object for references to nodes and interfaces, and yield (YAML path, name).
+    """Yield (YAML path, name) for each node or interface that a topology object refers to.
 
-    Only the fields that are marked with `refers_to_endpoint=True` are searched.
+    Only fields with `refers_to_endpoint=True` are searched.
     """
     for declared in _keys_leading_to(type(entity), "refers_to_endpoint"):
         for item_path, item in _items_with_paths(getattr(entity, declared.name), (*path, declared.name)):
@@ -80,10 +80,7 @@ def _items_with_paths(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, Any]
 
 @cache
 def _keys_leading_to(model: Model, option: Literal["since", "refers_to_endpoint"]) -> tuple[DeclaredKey, ...]:
-    """Return the fields of a model that were defined with the given argument of `key()`.
-
-    A field is also included if its nested model has a matching field.
-    """
+    """Return the fields of a model that have `option` set, either directly or in a nested model."""
     return tuple(
         declared
         for declared in declared_keys(model).values()

@@ -1,7 +1,6 @@
-"""Parse the names of VLAN interfaces, such as 'eth0.101'.
+"""Parse the names of VLAN interfaces. As on Linux, 'eth0.101' means VLAN 101 on 'eth0'.
 
-As on Linux, 'eth0.101' is a separate interface that carries the frames of its parent 'eth0' with VLAN tag
-101. For a VM, the part before the dot is the MAC address of the NIC.
+For a VM, the part before the dot is the MAC address of the NIC.
 """
 
 from __future__ import annotations

@@ -25,8 +25,7 @@ class BondMember(NamedTuple):
 class BondState(NamedTuple):
     """The mode of a bond and the state of its member NICs.
 
-    `active` names the active NIC, if there is one. That NIC receives the broadcasts, and in active-backup
-    mode it sends all traffic.
+    `active` is the name of the bond's active member, if there is one.
     """
 
     mode: str

@@ -1,7 +1,7 @@
 """Encode the isolation and VLAN settings of a Linux bridge port as text.
 
-The kernel forgets these settings when a port leaves its bridge, so vswitchctl saves them in the device's
-ifalias. For example, 'isolated vlans=42:pu,43' is an isolated port with native VLAN 42 and tagged VLAN 43.
+The text is saved in the device's ifalias, because the kernel forgets the settings when the port leaves its
+bridge. For example, 'vlans=42:pu,43' means native VLAN 42 and tagged VLAN 43.
 """
 
 from __future__ import annotations

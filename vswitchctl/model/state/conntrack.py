@@ -74,8 +74,7 @@ class ZoneCount(NamedTuple):
 class Ends(NamedTuple):
     """The addresses, ports and counters of one direction of a connection.
 
-    The ports are 0 if the protocol has no ports. `icmp` is (identifier, type, code) for ICMP, and None for
-    other protocols. The counters are 0 if the datapath does not count traffic.
+    Unavailable ports and counters are 0. For ICMP, `icmp` holds (identifier, type, code).
     """
 
     source: Address
@@ -106,8 +105,7 @@ _TRANSLATED: dict[tuple[bool, bool], Translated] = {
 class Connection(NamedTuple):
     """An entry of a conntrack table.
 
-    `protocol` is a name such as 'tcp', or the protocol number if no name is known. `state` is set only for
-    TCP and SCTP. `timeout` is the number of seconds until the entry expires, or None if that is unknown.
+    `timeout` is the remaining lifetime in seconds, if known. Only TCP and SCTP entries have a `state`.
     """
 
     protocol: Name
@@ -121,10 +119,9 @@ class Connection(NamedTuple):
 
     @property
     def opened(self) -> Connection:
-        """Return this conntrack entry as it was before a VM migration copied it to this host.
+        """Return this conntrack entry with its original direction and ct_mark.
 
-        Copying sets flags in ct_mark and may swap the original and reply directions. This property undoes
-        both changes.
+        A VM migration can change both values when it copies the entry to another host.
         """
         if not self.mark & (CARRIED | RENEWED):
             return self
@@ -151,8 +148,8 @@ class Connection(NamedTuple):
     def endable(self) -> bool:
         """Check whether Open vSwitch can delete this conntrack entry without flushing the whole zone.
 
-        ICMPv6 is always excluded, because Open vSwitch 3.1 aborts when it deletes an ICMPv6 entry in the
-        userspace datapath. The cause is that reverse_icmp_type in lib/conntrack.c handles only ICMPv4 types.
+        The result is false for ICMPv6, because deleting those entries crashes the userspace datapath of Open
+        vSwitch 3.1 (see reverse_icmp_type in lib/conntrack.c).
         """
         if self.protocol == "icmp":
             return self.original.icmp is not None and self.original.icmp[1] in _ICMP_REQUESTS

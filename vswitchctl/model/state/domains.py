@@ -156,10 +156,9 @@ class ObservedDomains:
 
 
 class VifKey(NamedTuple):
-    """The stable identity of a VM's NIC, which consists of the domain and the MAC address.
+    """Identifies a VM's NIC by the VM's name or UUID, and by the NIC's MAC address.
 
-    The TAP name is unsuitable, because libvirt assigns it again at every start. `domain` is a name or a UUID.
-    A UUID stays valid when the VM is renamed.
+    The TAP device name is not used, because it can change whenever the VM starts.
     """
 
     domain: str

@@ -18,15 +18,15 @@ def host_port(device: str) -> str:
 
 
 def host_port_peer(device: str) -> str:
-    """Return the name of the veth peer of a host device such as 'eth0-host'. The peer is a bridge port."""
+    """Return the name of the bridge-side end of the veth pair that connects the host to a bridge."""
     return device_name("", device, "host port")
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitedUse:
-    """A NIC's earlier settings, such as IP addresses. The daemon waits for the host to restore them.
+    """The saved settings of a NIC, such as IP addresses, that the host has not restored yet.
 
-    `record` is the path of the file in which the settings were saved.
+    `record` is the path of the file that holds the settings.
     """
 
     configuration: tuple[str, ...]

@@ -40,10 +40,9 @@ class Report(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PeerRequest:
-    """An API request to the daemon of another host. The reply describes only that host.
+    """An API request that asks another host's daemon about its own host.
 
-    `path` is the full URL path. `tenant` optionally limits the request to one tenant's objects. `seconds` is
-    the read timeout.
+    `tenant` optionally limits the reply to one tenant. `seconds` is the read timeout.
     """
 
     path: str

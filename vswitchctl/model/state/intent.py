@@ -106,8 +106,7 @@ class Stored:
     def source(self, entity: str, rule: int = 0) -> str | None:
         """Return the 'file:line' at which a topology object, such as 'acls/web', is declared.
 
-        To locate one of the object's rules, pass its 1-based number as `rule`. If the rule's line is unknown,
-        the object's line is returned.
+        Given a 1-based `rule` number, return the line of that rule if it is known.
         """
         rule_source = self.sources.get(f"{entity}/{rule_path(rule)}") if rule else None
         return rule_source or self.sources.get(entity)
@@ -156,10 +155,9 @@ def entities_at(stored: Stored, host: str) -> frozenset[str]:
 
 @dataclass(frozen=True, slots=True)
 class PolicyChange:
-    """A request to replace or delete one ACL or group.
+    """A request to replace one ACL or group, or to delete it if `value` is None.
 
-    `value` is the new definition, or None to delete the object. If the definition comes from a file, `source`
-    is its 'file:line', and `lines` holds the line number of each rule.
+    `source` is the 'file:line' of the new definition, and `lines` holds the line numbers of its rules.
     """
 
     section: Literal["acls", "groups"]
@@ -203,11 +201,7 @@ GenerationKind = Literal["apply", "policy", "rollback", "destroy"]
 
 @dataclass(frozen=True, slots=True)
 class Generation:
-    """An entry in the version history of a topology.
-
-    `time` is None if the time was not recorded. The deletion of a topology is recorded as an entry without a
-    topology document.
-    """
+    """An entry in the version history of a topology. Deleting the topology also creates an entry."""
 
     number: int
     time: datetime | None
@@ -218,10 +212,9 @@ class Generation:
 
 
 class Unconfirmed(NamedTuple):
-    """A topology change that is rolled back unless the user confirms it in time.
+    """A topology change that is rolled back unless the user confirms it by the deadline `until`.
 
-    `until` is the deadline. `back` is the version to restore, or 0 if the topology is new. `host` is where
-    the user applied the change.
+    `back` is the version to restore, or 0 if the topology is new.
     """
 
     topology: str

@@ -17,9 +17,9 @@ DEFAULT_GROUP: Final = "default"
 """The port group that a NIC gets if its libvirt XML does not select a port group."""
 
 _UUID_PREFIX: Final = b"vswnet"
-"""The UUID of every libvirt network that vswitchctl creates starts with these six bytes.
+"""vswitchctl recognises its own libvirt networks by this UUID prefix.
 
-Marking the networks with metadata instead would require libvirt 9.7 (virNetworkSetMetadata).
+Network metadata is not used, because virNetworkSetMetadata requires libvirt 9.7.
 """
 
 
@@ -92,9 +92,9 @@ def effective(members: Iterable[Member]) -> list[Member]:
 
 
 class RefusedClaim(NamedTuple):
-    """Records that a host claimed to run a VM, and why vswitchctl did not believe the host.
+    """A host's report that it runs a VM, with the reason why vswitchctl rejected the report.
 
-    `temporary` is true if a migration in progress could explain the claim.
+    `temporary` is true if the VM may just be migrating.
     """
 
     host: str
@@ -106,7 +106,7 @@ class RefusedClaim(NamedTuple):
 
     @property
     def text(self) -> str:
-        """Return a message that explains why vswitchctl does not believe that the host runs the VM.
+        """Return a message that explains why the host's report about a VM was rejected.
 
         The MAC address is escaped with `repr`, because it is untrusted input.
         """
@@ -128,8 +128,7 @@ class RefusedClaim(NamedTuple):
 class ManagedLibvirtNetwork(NamedTuple):
     """The desired definition of a libvirt network that vswitchctl manages.
 
-    `bridge` is the Linux bridge that libvirt creates for the network. `mtu` is the MTU of the VMs' NICs.
-    `portgroups` contains the sorted names of the port groups.
+    `bridge` names the network's Linux bridge. `portgroups` is sorted by name.
     """
 
     name: str

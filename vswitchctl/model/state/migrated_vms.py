@@ -6,10 +6,9 @@ from typing import NamedTuple
 
 
 class Move(NamedTuple):
-    """A database record which says that a VM or namespace has migrated from `host` to `to`.
+    """A database record of one migration of a VM or namespace. Migrations are numbered from 1.
 
-    `number` counts the VM's migrations from 1. `base` is the VM's bridge in the topology file. If the user
-    changes that bridge, the record no longer applies.
+    The record is valid only while the topology file links the VM to the bridge `base`.
     """
 
     host: str

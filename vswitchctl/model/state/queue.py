@@ -37,9 +37,8 @@ class Guarantee(NamedTuple):
 class QueuesSpec:
     """The QoS queues of a port.
 
-    `rate` limits all queues together, in bits per second. A rate of 0 means the speed of the device.
-    `guaranteed` lists the queues with a minimum rate, sorted by queue ID. All other traffic shares the
-    default queue, which has no guarantee.
+    `rate` is the total limit in bits per second, or 0 for the link speed. `guaranteed` lists the queues that
+    have a minimum rate, sorted by ID.
     """
 
     rate: int = 0

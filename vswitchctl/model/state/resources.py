@@ -1,8 +1,7 @@
 """The immutable data types for the desired and the observed network resources of a host.
 
-The daemon finds changes by comparing `desired[key]` with `observed[key]`. A value therefore contains only the
-settings that vswitchctl controls. It omits whatever the system adds, such as the ifindex, counters and
-link-local addresses.
+The daemon compares desired and observed values for equality. The types therefore omit data that vswitchctl
+does not control, such as counters.
 """
 
 from __future__ import annotations
@@ -26,8 +25,7 @@ if TYPE_CHECKING:
 OWNER_KEY = "vswitchctl"
 """The key in `external_ids` that marks an OVSDB row as owned by vswitchctl.
 
-The value names a topology and an object in it, such as 'lab/nodes/br-a'. Kernel devices store the same value
-in their ifalias, with the prefix 'vswitchctl:'.
+The value names a topology object, such as 'lab/nodes/br-a'.
 """
 
 ROUTE_PROTOCOL = 0x76
@@ -59,10 +57,9 @@ def parse_alias(alias: str | None) -> Owner | None:
 
 @dataclass(frozen=True, slots=True)
 class RouteSpec:
-    """A route to the CIDR destination `to` through the gateway `via`.
+    """A route to a subnet, either through the gateway `via` or directly through `device`.
 
-    A directly connected route has an empty `via`, and names a `device` instead. Comparisons ignore `device`,
-    because the kernel identifies the device by its index.
+    Comparisons ignore `device`, because the kernel reports an ifindex instead of a name.
     """
 
     to: str
@@ -168,10 +165,9 @@ class TapSpec:
 
 @dataclass(frozen=True, slots=True)
 class HostPortSpec:
-    """A device, such as 'eth0-host', that takes over the host's addresses when its NIC joins a bridge.
+    """A device, such as 'eth0-host', that holds the host's addresses while the NIC is in a bridge.
 
-    Only the kernel datapath needs this device. `moved` is true once the device has the NIC's MAC address, IP
-    addresses and routes.
+    Only the kernel datapath needs this device. `moved` is true once the addresses and routes are transferred.
     """
 
     owner: Owner
@@ -218,7 +214,7 @@ def carries_tunnels(owner: Owner) -> bool:
 def carries_bond(owner: Owner, bridge: str) -> bool:
     """Check whether vswitchctl created the bridge only to hold the bond of an uplink.
 
-    A bond's bridge has a generated name, whereas an ordinary bridge has its name from the topology file.
+    These bridges are recognised by their generated names.
     """
     return owner.entity.startswith("nodes/") and owner.entity != f"nodes/{bridge}"
 
@@ -258,8 +254,8 @@ class PortKey(NamedTuple):
 class VifMarks:
     """The metadata of a VM's port, stored in Interface:external_ids (ovs-vswitchd.conf.db(5)).
 
-    `domain` is the VM's name, which is needed when libvirt is unreachable. `former` is the port's original
-    bridge and VLAN, such as 'br0 tag=5'. vswitchctl uses it to move the port back.
+    `domain` provides the VM's name when libvirt is unreachable. `former` saves the original bridge and VLAN
+    ('br0 tag=5'), so that they can be restored.
     """
 
     iface_id: str
@@ -461,10 +457,9 @@ class ObservedOvs:
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A status and an explanation for a problem that the daemon cannot fix by itself.
+    """A problem that the daemon cannot fix by itself, such as an ACL that cannot be enforced.
 
-    For example, the status is 'failed' if an ACL cannot be enforced. With the status 'in-sync', the
-    explanation is only a warning.
+    If `status` is 'in-sync', the problem is only a warning.
     """
 
     status: Literal["pending", "stale", "bypasses", "failed", "in-sync"]

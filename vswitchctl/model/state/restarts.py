@@ -14,10 +14,9 @@ RESTART_WINDOW_SECONDS: Final = scaled(600.0)
 
 
 class Restart(NamedTuple):
-    """An attempt to restart a process that has exited.
+    """An attempt to restart a process that has exited. Attempts are numbered from 1.
 
-    `number` counts the attempts from 1, and `time` is in seconds since 1970. `log` is the path of the
-    process's log file. `failure` is the error message, and is empty if the restart succeeded.
+    `time` is a Unix timestamp, and `log` is a file path. `failure` is the error message, if any.
     """
 
     number: int

@@ -9,15 +9,12 @@ from pydantic import BaseModel, ConfigDict, Field
 
 
 class View(BaseModel):
-    """The base class of all API responses (views).
+    """The base class of all API responses. To save time, pydantic builds each model on first use.
 
-    `owner` controls which tenant may see a response. For example, with 'acls/{acl}', a tenant sees only the
-    responses about its own ACLs. If `owner` is empty, no tenant sees the response.
+    `owner` names an object, such as 'acls/{acl}'. A tenant sees the response only if it owns that object.
 
-    `own_names` lists the fields from which the names of other tenants' objects are removed. Each field must
-    be named like a section of the topology file, such as `acls`.
-
-    pydantic builds each model on first use, because most processes need only a few models.
+    `own_names` lists the fields in which a tenant sees only the names of its own objects. Each field must be
+    named after a section of the topology file, such as `acls`.
     """
 
     model_config = ConfigDict(frozen=True, defer_build=True)
@@ -29,8 +26,7 @@ class View(BaseModel):
 class RequestBody(View):
     """The base class of API request bodies.
 
-    These pydantic models are built at import time. Building them on first use would print a warning, which
-    FastAPI hides only while it sets up its routes.
+    These models are built at import time, because building them during a request prints a warning.
     """
 
     model_config = ConfigDict(defer_build=False)
@@ -48,8 +44,7 @@ class OnHost(View):
 class Counted(OnHost):
     """The base class of API responses whose packet and byte counters are summed over all hosts.
 
-    Two responses are added together if they agree in all fields that `identity` lists. The total has an empty
-    `host`.
+    `identity` lists the fields by which the responses are grouped.
     """
 
     identity: ClassVar[tuple[str, ...]]

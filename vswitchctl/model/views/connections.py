@@ -12,11 +12,10 @@ from vswitchctl.model.views.common import OnHost, View
 
 @dataclass(frozen=True, slots=True)
 class ConnectionQuery:
-    """A filter for connections. A connection must match every field that is neither None nor empty.
+    """A filter for connections. Empty fields match everything.
 
-    `interface` is an interface such as 'web1:eth0', or a node. `address` is an IP address or a subnet.
-    `address` and `port` match either side of a connection. `state` is a TCP or SCTP state, and is
-    case-insensitive.
+    `interface` also accepts a node name, and `address` also accepts a subnet. `address` and `port` match the
+    source or the destination.
     """
 
     topology: str | None = None
