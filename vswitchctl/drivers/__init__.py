@@ -3,7 +3,7 @@
 import os
 import warnings
 
-# Disable eventlet's DNS resolver, which cuts eventlet's import time from 300 ms to 20 ms.
-# eventlet is installed with os-ken, and `ovs.poller` imports it even though it is not used.
+# The ovs library imports eventlet (installed with os-ken), but vswitchctl does not use it.
+# Disabling eventlet's DNS resolver cuts eventlet's import time from 300 ms to 20 ms.
 os.environ.setdefault("EVENTLET_NO_GREENDNS", "yes")
 warnings.filterwarnings("ignore", r"\s*Eventlet is deprecated")

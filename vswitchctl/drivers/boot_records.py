@@ -28,7 +28,7 @@ class NicRecords:
         self.directory = directory
 
     def read(self) -> dict[str, str]:
-        """Return the contents of each NIC's record file, keyed by NIC name."""
+        """Read all files in the directory, and return {NIC name: file contents}."""
         try:
             return {file.name: file.read_text("utf-8", "replace") for file in self.directory.glob("[!.]*")}
         except OSError as error:
@@ -58,10 +58,10 @@ class BootRecords:
         self._run_dir = run_dir
 
     def take_released(self) -> set[str]:
-        """Return the NICs that vswitchctl's boot script has released for normal use by the host.
+        """Return the NICs that the boot script has given back to the host's own networking.
 
-        The script creates a marker file for each NIC, such as `released-eth0`. This method reads and deletes
-        the marker files.
+        The script reports each NIC by creating a file such as `released-eth0`. This method deletes those
+        files.
         """
         markers = list(self._run_dir.glob("released-*"))
         for marker in markers:

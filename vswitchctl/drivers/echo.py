@@ -89,14 +89,14 @@ class _Pinger:
     def _sizes(self) -> Iterator[int]:
         """Yield the packet sizes for the next round of pings, largest first.
 
-        If the largest ping came last, an ICMP rate limit could drop it, and the path MTU would appear too
-        small.
+        ICMP rate limits tend to drop the last pings of a round. Losing the largest ping would make the path
+        MTU appear too small.
         """
         yield self._size
         if not self._largest:
             yield IP_HEADER[self._version] + _ICMP.size
             return
-        # Increase the largest successful ping size by powers of two (1, 2, 4 and so on).
+        # Try pings that are 1, 2, 4, 8, ... bytes larger than the largest ping that got a reply.
         # Each round of pings at least halves the range of possible path MTU values.
         steps = (self._size - self._largest - 1).bit_length()
         yield from (self._largest + (1 << step) for step in reversed(range(steps)))

@@ -34,7 +34,7 @@ FIRST_DYNAMIC_PORT = 49152
 PROTOCOL_KEYWORDS = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 ISOLATION_REASONS = frozenset({Why.TENANT, Why.NETWORK})
-"""If tenant or network isolation should block traffic, `verify` also tests forged packets."""
+"""The verdict reasons for which `verify` also checks that forged packets are blocked."""
 
 
 @dataclass(frozen=True)
@@ -102,10 +102,9 @@ def incoming_packet(way: NatPath, topology: Topology, uplink: str, network: str)
 
 
 def _client_port(way: NatPath, topology: Topology) -> int:
-    """Choose a source port that makes port forwarding send a test packet to the desired backend.
+    """Choose the source port of a packet that tests port forwarding.
 
-    If there are several backends, the router selects one by the packet's TCP or UDP source port (see
-    openflow_apps/nat/conntrack_actions.py).
+    The source port determines which backend receives the packet (see openflow_apps/nat/conntrack_actions.py).
     """
     if not way.service:
         return SOURCE_PORT

@@ -69,12 +69,12 @@ def observe(
     quiet: float = SILENCE_TIMEOUT,
     timeout: float = ARRIVAL_TIMEOUT,
 ) -> Observations:
-    """Send Ethernet frames between all endpoints of a topology, and report which frames arrive.
+    """Send Ethernet frames between a topology's endpoints, and report which frames arrive.
 
-    The probe runs for at least `quiet` seconds. It then stops when the callback `complete` returns true, or
-    after `timeout` seconds. The network namespaces in `absent` are skipped.
+    The test lasts between `quiet` and `timeout` seconds. The callback `complete` decides whether it can end
+    early. Namespaces listed in `absent` are skipped.
 
-    Raises UserError if an endpoint's namespace or device is missing, or if the caller is not root.
+    Raises UserError if a namespace or device is missing, or if the caller is not root.
     """
     with ExitStack() as stack:
         exchange = _Exchange(topology, absent, stack)

@@ -1,10 +1,7 @@
 """Test reachability by sending real ICMP, UDP and TCP packets between endpoints.
 
-Endpoints may share an IP address, so the test must find out which endpoint replied. For TCP and UDP, each
-endpoint replies with its name. For a ping, each endpoint records the echo requests that it receives.
-
-Each socket is in its endpoint's namespace and is bound to the endpoint's device. One event loop serves all
-sockets.
+Several endpoints may have the same IP address. To tell them apart, each endpoint puts its name in its TCP and
+UDP replies, and records the pings that it receives.
 """
 
 from __future__ import annotations
@@ -75,11 +72,7 @@ class ProbeRequest(NamedTuple):
 
 @dataclass
 class ProbeReplies:
-    """The results of sending probe packets.
-
-    `answered` maps each probe to the endpoints that replied. If a probe could not be sent, `unasked` holds
-    the error message.
-    """
+    """The result of each probe: the endpoints that replied, or the error that prevented sending."""
 
     answered: dict[ProbeRequest, set[str]] = field(default_factory=dict)
     unasked: dict[ProbeRequest, str] = field(default_factory=dict)
@@ -114,11 +107,8 @@ def probe_traffic(
 ) -> ProbeReplies:
     """Send all probe packets concurrently, and return the replies.
 
-    The function always listens for `quiet` seconds. If an expected reply (`wanted`) is still missing, it
-    waits for up to `timeout` seconds in total.
-
-    `absent` lists the network namespaces that are on other hosts. For these targets, a ping reply alone
-    proves reachability.
+    Wait at least `quiet` seconds, or up to `timeout` seconds if expected replies are missing. Endpoints on
+    other hosts (`absent`) count as reachable if their address replies to a ping.
 
     Raise UserError if a namespace or a device is missing, or if the caller is not root.
     """

@@ -78,10 +78,9 @@ MAX_OUTSIDE_PATHS = 500
 
 
 class _TraceOutcome(NamedTuple):
-    """The result of tracing a test packet.
+    """The result of tracing a test packet and its reply through the OpenFlow tables.
 
-    The field `delivered` is true if the flows forward both the packet and its reply. The field `said`
-    explains that result. The field `loss` describes any fault outside the flows, such as a failed link.
+    Faults outside the tables, such as a failed link, are recorded separately in the field `loss`.
     """
 
     delivered: bool
@@ -92,9 +91,9 @@ class _TraceOutcome(NamedTuple):
 
 
 class VerifyService:
-    """A thread-safe service that checks by tracing whether the installed flows match a topology.
+    """A thread-safe service that checks whether the installed OpenFlow flows match a topology.
 
-    The traced packets are never sent, but the hosts may send health probes.
+    Test packets are only simulated. The hosts may still send real packets for health checks.
     """
 
     def __init__(
@@ -146,7 +145,7 @@ class VerifyService:
         yield from proof.run(sample, sources, targets)
         groups, cells, traffic = matrix_views(stored, matrix, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
-        # Count each port mirror as a possible leak, because mirrored packets bypass the flows.
+        # Treat each port mirror as a possible traffic leak, since flows cannot filter mirrored packets.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
         blocked = proof.blocked.views()
         view = VerifyView(
@@ -226,9 +225,9 @@ class _Proof:
         return self.outside[:MAX_OUTSIDE_PATHS]
 
     def _verify_nat_path(self, way: NatPath) -> TraceGenerator[bool]:
-        """Trace a packet through NAT, and record a mismatch if the result contradicts the topology.
+        """Trace a packet through NAT, and record any difference from the expected result.
 
-        Raise UserError if the result depends on which host is currently the active gateway.
+        Raise UserError if the path is unpredictable because several hosts could act as the gateway.
         """
         topology = self._stored.topology
         outer = topology.routers[way.router].outside or ""
@@ -323,10 +322,9 @@ class _Proof:
     def _counted(
         self, source: str, following: TraceGenerator[bool], questions: int = 1
     ) -> TraceGenerator[bool]:
-        """Run a packet trace, and record whether the trace was incomplete.
+        """Run a packet trace, and record a failure to trace the whole path.
 
-        A trace is incomplete if its path is too long or leads to an unavailable host. The packet's
-        destination is then unknown, so tenant isolation cannot be confirmed.
+        An incomplete trace cannot prove that the packet stays inside its tenant's networks.
         """
         try:
             return (yield from following)
@@ -422,19 +420,17 @@ class _Proof:
     def _follow(
         self, source: Sender, to: str | None, packet: SentPacket, request: Walk | None = None
     ) -> TraceGenerator[Walk]:
-        """Trace a packet, and all copies that the switches make of it, through the network.
+        """Trace a packet and all of its copies through the network.
 
-        To trace a reply, pass the trace of the original packet in `request`.
-
-        Raise HostUnavailable if a host on the path cannot be queried, and TraceCutOff if the path is too
-        long.
+        If the packet is a reply, the argument `request` must be the trace of the request. Raise
+        HostUnavailable if a host cannot be queried, and TraceCutOff if the path is too long.
         """
         host_errors: list[HostUnavailable] = []
 
         def cross(node: str) -> HostNames:
             try:
                 return self._switches.cross(node)
-            # Postpone the error, because other copies of the packet must still be checked for leaks.
+            # Save the error for later, so that the remaining copies of the packet are still traced.
             except HostUnavailable as error:
                 host_errors.append(error)
                 return self._switches.names

@@ -1,7 +1,4 @@
-"""Collect the status of a topology's protections from all of its hosts.
-
-A protection is a safeguard outside the OpenFlow tables, such as a filter that shields the host's IP stack.
-"""
+"""Check a topology's safeguards outside OpenFlow, such as packet filters, on all hosts."""
 
 from __future__ import annotations
 
@@ -39,8 +36,7 @@ def site_protections(
 ) -> SiteProtections:
     """Collect the status of safeguards, such as packet filters, from all hosts of a topology.
 
-    The caller passes this host's status in `local`. The argument `silent` lists the hosts that are known to
-    be unreachable, which are not queried.
+    Hosts that are already known to be unreachable (`silent`) are not queried.
     """
     name = stored.topology.name
     views = [view.model_copy(update={"host": host}) for view in local if view.topology == name]
@@ -56,7 +52,7 @@ def site_protections(
     for remote_host, reply in replies.items():
         try:
             views += [ProtectionView.model_validate_json(line) for line in reply.result().lines()]
-        except VswitchctlError as error:  # A host with an older vswitchctl may reject the request.
+        except VswitchctlError as error:  # Older vswitchctl versions may not support this API call.
             reasons[remote_host] = error.message
     unread = tuple(
         AssumptionView(

@@ -40,10 +40,10 @@ class Sample:
 def choose_sample(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str], limit: int
 ) -> Sample:
-    """Choose at most `limit` test packets to trace. The choice is deterministic.
+    """Choose a deterministic sample of at most `limit` test packets to trace.
 
-    If there are too many packets, similar endpoints are grouped, and only a sample of each group is tested.
-    If there are still too many packets, every n-th packet is chosen.
+    To stay within the limit, the function first skips endpoints that are similar to others. If necessary, it
+    then keeps only every n-th packet.
     """
     total = _count_packets(implied, sources, targets)
     if total <= limit:
@@ -119,10 +119,9 @@ def group_by_policy_and_bridge(implied: ExpectedMatrix, ends: Sequence[str]) -> 
 def _representatives(
     implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> Iterator[tuple[str, str]]:
-    """Yield a sample of (source, target) endpoint pairs to trace.
+    """Yield one (source, target) endpoint pair to trace for each pair of endpoint groups.
 
-    Endpoints with the same routing, ACLs and switch form a group. The sample has one endpoint pair for each
-    pair of groups.
+    The endpoints in a group have the same routing, ACLs and switch.
     """
     targets_by_bridge = group_by_policy_and_bridge(implied, targets)
     for group in group_by_policy_and_bridge(implied, sources):

@@ -18,10 +18,9 @@ from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsVie
 
 
 class UnmetExpectation(NamedTuple):
-    """A pair of endpoints whose reachability contradicts the topology file's `expect` section.
+    """Two endpoints whose connectivity differs from the `expect` section of the topology file.
 
-    `expected` is true if the file expects connectivity, and false if it expects isolation. `traffic`
-    identifies an example of the affected traffic.
+    The field `expected` says whether the endpoints should be able to communicate.
     """
 
     source: str
@@ -31,12 +30,11 @@ class UnmetExpectation(NamedTuple):
 
 
 def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectation]:
-    """Yield the endpoint pairs whose reachability contradicts the topology file's `expect` section.
+    """Yield the endpoint pairs that violate the `expect` section of the topology file.
 
-    The section lists groups of endpoints that must reach each other. Two members of a group are checked in
-    each IP version that they share. If they share none, they are checked with Ethernet frames.
-
-    All other pairs must be isolated. Traffic through NAT to an external network is not checked.
+    Endpoints that the section lists together must reach each other in every IP version that both use. Without
+    a common IP version, they must reach each other over Ethernet. All other pairs must be isolated. Outbound
+    NAT is not checked.
     """
     expect = implied.topology.expect
     if expect is None:
@@ -58,10 +56,10 @@ def find_unmet_expectations(implied: ExpectedMatrix) -> Iterator[UnmetExpectatio
 def _find_blocked_and_allowed(
     implied: ExpectedMatrix, verdicts: Sequence[Verdict]
 ) -> tuple[int | None, int | None]:
-    """Find an example of blocked traffic and an example of allowed traffic between two endpoints.
+    """Return the indexes of one blocked and one allowed kind of traffic between two endpoints.
 
-    Return both examples as indexes into `verdicts`, with None for a missing example. Traffic counts as
-    blocked only if its whole protocol family, such as IPv4, is blocked.
+    An index is None if there is no match. Partial blocking is ignored: for example, IPv4 counts as blocked
+    only if no IPv4 traffic gets through.
     """
     reached = next((number for number, verdict in enumerate(verdicts) if verdict.reaches), None)
     versions: dict[int, list[int]] = {}
@@ -69,7 +67,7 @@ def _find_blocked_and_allowed(
         if verdict.why is not Why.ADDRESS:
             versions.setdefault(traffic.version, []).append(number)
     if len(versions) > 1:
-        versions.pop(0, None)  # Ignore non-IP traffic if the endpoints share an IP version.
+        versions.pop(0, None)  # Ignore non-IP traffic if IPv4 or IPv6 can be tested.
     for numbers in versions.values():
         if not any(verdicts[number].reaches for number in numbers):
             return numbers[0], reached
@@ -90,10 +88,9 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
 def matrix_views(
     stored: Stored, implied: ExpectedMatrix, sources: Sequence[str], targets: Sequence[str]
 ) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Build the reachability table for an API response.
+    """Build the API's table of the traffic that is allowed between groups of endpoints.
 
-    The rows and columns are groups of endpoints. Each cell lists the allowed kinds of traffic. Cells for two
-    different tenants are included only if a router connects the tenants.
+    The table omits traffic between different tenants unless a router connects them.
     """
     shown = {*sources, *targets}
     members = [

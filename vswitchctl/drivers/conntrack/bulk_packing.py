@@ -1,7 +1,7 @@
-"""Prepare many conntrack entries for encoding with the `struct` module.
+"""Prepare conntrack entries for bulk encoding with the `struct` module.
 
-Entries with the same binary format are grouped into a table. The table is stored by column. For example, one
-list holds the source ports of all entries.
+Entries are grouped by binary format. Each group is then split into one list per field, such as a list of all
+source ports.
 """
 
 from __future__ import annotations
@@ -44,10 +44,8 @@ def group_by_shape(
 ) -> tuple[dict[Shape, list[Connection]], Counter[str]]:
     """Group connections by binary format, so that each group can be encoded in bulk.
 
-    Return the groups and a count of the skipped connections by reason.
-
-    The optional callback `untold` receives each connection. If it returns a non-empty reason, the connection
-    is skipped.
+    Unsupported connections are skipped and counted. The callback `untold` can reject further connections by
+    returning an error message.
     """
     shapes, untransferable = defaultdict[Shape, list[Connection]](list), Counter[str]()
     for connection in connections:
@@ -90,7 +88,7 @@ def slot(octets: int, name: str) -> tuple[Part, ...]:
 def _unsupported_reason(connection: Connection) -> str:
     """Return why a connection cannot be added to conntrack, or '' if it can be added.
 
-    The connection may come from another host, so its tuples are checked for consistency.
+    The addresses and the protocol are validated, because the data may come from another host.
     """
     protocol, original, reply = connection.protocol, connection.original, connection.reply
     is_ipv6 = ":" in original.source

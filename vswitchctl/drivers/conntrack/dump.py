@@ -9,21 +9,19 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.pipeline.conntrack_text import parse_connections
 
 MAX_SEPARATE_DUMPS = 8
-"""The maximum number of conntrack zones that are dumped one by one.
+"""If more than this many conntrack zones are requested, the whole table is dumped at once.
 
-With more zones, a single dump of the whole table is used. The reason is that the userspace datapath scans the
-whole table for every dump.
+Dumping the zones separately would be slow, because the userspace datapath scans the whole table each time.
 """
 
 
 def dump_connections(
     zones: Collection[int], kind: str, appctl: Callable[..., str], protocol: str = ""
 ) -> Iterator[Connection]:
-    """Yield the conntrack entries of the given zones.
+    """Yield the conntrack entries of the given zones, optionally for only one protocol.
 
-    If many zones are requested, the whole table is dumped, and the caller must filter the entries. `kind` is
-    the datapath type. An empty `protocol` means all protocols. Raises Unreachable or UserError if the dump
-    fails.
+    The result may include entries of other zones, so the caller must filter it. Raises Unreachable or
+    UserError if the dump fails.
     """
     selectors = [[f"zone={zone}"] for zone in sorted(zones)] if len(zones) <= MAX_SEPARATE_DUMPS else [[]]
     for selector in selectors:

@@ -9,10 +9,10 @@ import re
 from collections.abc import Callable
 
 DEFAULT_MIN_FRAGMENT_BYTES, LOWEST_MIN_FRAGMENT_BYTES = 1200, 400
-"""The minimum IPv4 fragment size in Open vSwitch is 1200 bytes, and can be lowered to 400.
+"""The default and the lowest allowed value of Open vSwitch's minimum IPv4 fragment size.
 
-The size includes the IP header. Conntrack treats a smaller fragment as invalid, unless it is the last
-fragment of its packet.
+Conntrack rejects smaller fragments, except for the last fragment of a packet. Both sizes include the IP
+header.
 """
 
 _DATAPATH = "netdev@ovs-netdev"

@@ -1,7 +1,7 @@
-"""Find out which NAT helpers the kernel cannot load.
+"""Detect missing kernel modules for NAT helpers, such as the FTP helper.
 
-The kernel datapath loads a helper's modules on demand. If a module does not load, the kernel refuses the flow
-and the packet is lost (ovs_ct_add_helper in net/openvswitch/conntrack.c of Linux).
+The kernel datapath drops a packet if it cannot load the helper that the packet needs (see ovs_ct_add_helper
+in Linux's net/openvswitch/conntrack.c).
 """
 
 from __future__ import annotations

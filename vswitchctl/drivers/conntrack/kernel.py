@@ -1,8 +1,7 @@
 """Create conntrack entries in the kernel with ctnetlink (linux/netfilter/nfnetlink_conntrack.h).
 
-This module uses the constants of pyroute2, but encodes the messages itself. pyroute2 needs 300 us to encode
-one connection, and a migrating port may have ten thousand connections. All requests are sent before the first
-reply is read.
+This module encodes the messages itself for speed. pyroute2 takes 300 microseconds per connection, and a
+migrating VM may have 10,000 connections.
 """
 
 from __future__ import annotations
@@ -58,24 +57,22 @@ Except for UDP, the values are the kernel's defaults (nf_conntrack-sysctl).
 LIBERAL_TCP_FLAGS = ct.IP_CT_TCP_FLAG_BE_LIBERAL | ct.IP_CT_TCP_FLAG_SACK_PERM
 """These flags turn off conntrack's TCP window checks for a connection copied from another host.
 
-The kernel missed the handshake, so it does not know the window scale and would reject valid packets. The
-kernel uses the same flags whenever it starts to track an already open connection (tcp_new in
-net/netfilter/nf_conntrack_proto_tcp.c).
+The checks would reject valid packets, because this host never saw the window scale in the handshake. Linux
+sets the same flags when it misses a handshake (tcp_new in net/netfilter/nf_conntrack_proto_tcp.c).
 """
 
 
 def put(connections: Iterable[Connection], zone: int) -> Counter[str]:
-    """Create conntrack entries in the calling thread's network namespace.
+    """Create or update conntrack entries in the calling thread's network namespace.
 
-    Return the number of failed entries for each failure reason. If an entry already exists, its mark, labels
-    and timeout are updated. Raises ApplyError if the kernel does not reply, and OSError if the kernel has no
-    conntrack.
+    Return {error message: number of failed entries}. Raises ApplyError if the kernel does not reply, and
+    OSError if the kernel has no conntrack.
     """
     shapes, untransferable = group_by_shape(connections)
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         errors = _send_requests(channel, shapes, zone, create=True)
-        # The kernel refuses NAT attributes for an existing entry, so retry these entries without them.
-        # See ctnetlink_change_conntrack in net/netfilter/nf_conntrack_netlink.c.
+        # If a conntrack entry already exists, retry the request without its NAT attributes.
+        # Linux cannot change an entry's NAT (ctnetlink_change_conntrack in nf_conntrack_netlink.c).
         existing = {
             connection for connection, code in errors if code == errno.EOPNOTSUPP and connection.translated
         }
@@ -125,7 +122,7 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
     if shape.protocol == "tcp":
         flags = bytes(
             [LIBERAL_TCP_FLAGS, LIBERAL_TCP_FLAGS]
-        )  # struct nf_ct_tcp_flags has a value and a mask, which both get the same flags.
+        )  # The two bytes are the value and the mask of struct nf_ct_tcp_flags.
         tcp = [
             *_attribute(TCP["CTA_PROTOINFO_TCP_STATE"], bytes([ct.TCP_CONNTRACK_ESTABLISHED])),
             *_attribute(TCP["CTA_PROTOINFO_TCP_FLAGS_ORIGINAL"], flags),
@@ -142,10 +139,10 @@ def _encode_requests(shape: Shape, members: Sequence[Connection], zone: int, cre
 
 
 def _encode_nat(shape: Shape, rewritten: str) -> list[Part]:
-    """Encode the NAT attributes that give an entry its translated address and port.
+    """Encode the translated address and port of a NAT connection as netlink attributes.
 
-    The values come from the connection's reply tuple. The kernel expects ranges, so each value is both the
-    minimum and the maximum (nf_nat_setup_info in net/netfilter/nf_nat_core.c).
+    The kernel expects ranges, so each value is sent as both the minimum and the maximum (nf_nat_setup_info in
+    net/netfilter/nf_nat_core.c).
     """
     side, port = ("destination", "high") if rewritten == "src" else ("source", "low")
     port = "low" if shape.protocol in ECHO_REQUEST_TYPES else port

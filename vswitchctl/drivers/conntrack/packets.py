@@ -1,14 +1,14 @@
-"""Create entries in the userspace conntrack of Open vSwitch with OpenFlow packet-out messages.
+"""Create entries in Open vSwitch's userspace conntrack by injecting dummy packets.
 
-Open vSwitch has no command that creates an entry, so this module sends a dummy packet through conntrack.
-Failures are not reported. The caller must read the conntrack zone to check the result.
+Open vSwitch has no command that creates an entry. Injection can fail silently, so the caller must check the
+result.
 
-A dummy TCP packet has the wrong sequence numbers, so its entry is only a placeholder. The placeholder has a
-special ct_mark, and its source and destination are swapped. When a real packet arrives, the flows in
-`openflow_apps/conntrack/` replace the placeholder with a normal entry.
+Dummy TCP packets have wrong sequence numbers. Their entries are therefore placeholders, with a special
+ct_mark and swapped addresses. The first real packet replaces the placeholder (see
+`openflow_apps/conntrack/`).
 
-NAT entries are created as normal entries. Wrong sequence numbers are harmless there, because NAT zones
-translate packets without filtering them (process_one in lib/conntrack.c).
+NAT entries need no placeholder, because NAT works even with wrong sequence numbers (process_one in
+lib/conntrack.c).
 """
 
 from __future__ import annotations
@@ -85,12 +85,12 @@ def _needs_renewal(shape: Shape) -> bool:
 
 @lru_cache(maxsize=64)
 def _build_template(shape: Shape, zone: int, columns: tuple[str, ...]) -> tuple[int, Layout]:
-    """Build the template of an OpenFlow packet-out that creates an established conntrack entry.
+    """Build a template for an OpenFlow packet-out that creates a conntrack entry.
 
-    The packet-out imitates a handshake by sending a dummy frame through conntrack in both directions.
+    The packet passes through conntrack in both directions to imitate a handshake. Templates are cached to
+    keep a migrating VM's downtime short.
 
-    Return the size of the OpenFlow actions in bytes, and the template. Templates are cached, because they are
-    needed while a migrating VM is paused.
+    Return (size of the actions in bytes, template).
     """
     mark_actions = [
         set_field(f.CT_MARK, Var("mark")),

@@ -1,9 +1,7 @@
 """Select the conntrack entries that a live migration copies to the destination host.
 
-The entries are first copied while the VM still runs. During the VM's downtime, only the changes are copied.
-
-The source host finds the changes by comparing two conntrack dumps as text, without parsing them. A text
-comparison is enough, because the dumps contain no counters or timeouts.
+All entries are copied while the VM still runs. Once the VM is paused, only the changes are copied. A text
+diff of two conntrack dumps is enough to find the changes, because the dumps omit counters and timeouts.
 """
 
 from __future__ import annotations
@@ -39,10 +37,10 @@ UNCONFIRMED = (
 
 
 class Leaving(BaseModel):
-    """The source host's answer with the conntrack entries of a migrating interface.
+    """A conntrack dump that the source host of a migration sends for one VM interface.
 
-    reading: its id, for later differences. lines: all entries of the zone; with `since`, the id of an earlier
-    reading, only those that are new. gone: entries of that reading that no longer exist.
+    The field `reading` is the ID of the dump. If the field `since` names an earlier dump, the message is a
+    diff: `lines` holds the added entries, and `gone` the removed entries.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -72,9 +70,8 @@ class TransferredConnections(NamedTuple):
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:
     """Parse a conntrack dump, and return the open connections to copy to another host.
 
-    The input can also be the difference between two dumps: `lines` holds the added lines, and `gone` the
-    removed lines. A change from one open TCP state to another is ignored. Raises ValueError if a line is
-    invalid.
+    To process a diff of two dumps, pass the added lines as `lines` and the removed lines as `gone`. Raises
+    ValueError if a line is invalid.
     """
     (old, previously_skipped), (new, skipped) = _parse_open_connections(gone), _parse_open_connections(lines)
     previous, open_keys = set(old), {_key(connection) for connection in new} if old else set()
@@ -109,8 +106,8 @@ def _parse_open_connections(lines: Iterable[str]) -> tuple[list[Connection], Cou
         protocol, original, reply, _, _, mark, labels, state = parse_connection(line)
         reason = UNCONFIRMED if mark & ASKED else _skip_reason(protocol, state, bool(mark & RENEWED))
         if reason is None:
-            # If an earlier migration swapped the entry's original and reply tuples, swap them back.
-            # `Connection.opened` is not used here, because it would create an extra object.
+            # Restore the direction of a conntrack entry that an earlier migration stored in reverse.
+            # Swapping the tuples here avoids the extra object that `Connection.opened` would create.
             if mark & CARRIED:
                 original, reply = reply, original
             mark &= ~(CARRIED | RENEWED)
@@ -143,9 +140,10 @@ def _key(connection: Connection) -> tuple[object, ...]:
 
 @lru_cache(maxsize=1024)
 def _skip_reason(protocol: str, state: str, renewed: bool) -> str | None:
-    """Return the reason not to copy a connection to another host, or None to copy it.
+    """Decide whether a migration should copy a connection to the destination host.
 
-    Return '' for a closed connection, which is skipped silently.
+    Return None to copy the connection, or a message that says why it is skipped. The message is empty for a
+    closed connection.
     """
     states = frozenset(state.split("/"))
     if protocol == "tcp":

@@ -1,8 +1,6 @@
 """Read, create and delete the conntrack entries of a zone, on the kernel or userspace datapath.
 
-A live migration reads the zone on the source host with `read`, and `select.py` selects the connections to
-transfer. The destination host creates the entries with `inject`, and then reads its zone to verify the
-result.
+Live migration uses this module to copy a VM's connections to the destination host.
 """
 
 from __future__ import annotations
@@ -41,10 +39,10 @@ class Conntrack:
         return frozenset(self._appctl.lines("dpctl/dump-conntrack", "-m", datapath, f"zone={zone}"))
 
     def inject(self, zone: int, connections: Iterable[Connection]) -> Counter[str]:
-        """Create conntrack entries in a zone, and update the ct_mark of entries that already exist.
+        """Create or update conntrack entries in a zone, and count the failures by reason.
 
-        Return the number of failed entries for each failure reason. Open vSwitch does not report every
-        failure, so the caller must read the zone to find missing entries. Raises Unreachable or ApplyError.
+        Some failures are silent, so the caller must check the zone afterwards. Raises Unreachable or
+        ApplyError.
         """
         if self._kind == "system":
             return put(connections, zone)

@@ -101,9 +101,10 @@ class ClientSockets:
         self._replies.sendto(packet, (DEVICE, ethertype, 0, 0, mac))
 
     def _admit(self, mac: bytes) -> bool:
-        """Count a message, and return whether its sender is within the rate limit.
+        """Count a DHCP message, and return whether the client is within its rate limit.
 
-        The socket filter blocks a sender that reaches the limit, so that the sender cannot fill the queue.
+        A client that reaches the limit is blocked in the kernel, so that it cannot fill the socket's receive
+        queue.
         """
         if not self._counts:
             self._timer = asyncio.get_running_loop().call_later(LIMIT_INTERVAL, self._end_interval)

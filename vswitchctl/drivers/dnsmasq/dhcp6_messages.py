@@ -1,14 +1,12 @@
 """Rewrite DHCPv6 messages (RFC 8415), so that a lease depends only on the client's MAC address.
 
-dnsmasq identifies leases by DUID and IAID instead of by MAC address. It also lets a client claim any address
-of the subnet with a Rebind or Confirm message (dnsmasq 2.90, src/rfc3315.c, check_address, DHCP6REBIND and
-DHCP6CONFIRM).
+dnsmasq's own leases are unsuitable. They are keyed by DUID and IAID, and a client can claim any address with
+a Rebind or Confirm (dnsmasq 2.90, src/rfc3315.c, check_address).
 
-To keep dnsmasq from creating leases, this module converts each address request to a Solicit message. The
-module then builds the reply itself. The addresses come from the client's reservation, and the lifetimes and
-options come from dnsmasq.
+This module therefore passes each address request to dnsmasq as a Solicit, which creates no lease. The reply
+combines the client's reserved addresses with dnsmasq's lifetimes and options.
 
-The functions do no I/O, and raise struct.error if a message is malformed.
+Malformed messages raise struct.error.
 """
 
 from __future__ import annotations
@@ -85,10 +83,8 @@ def parse_request(message: bytes) -> Request | None:
 def relay_forward(request: Request, mac: bytes, link: IPv6Address, token: bytes) -> bytes:
     """Wrap a client's DHCPv6 request in a Relay-forward message for dnsmasq.
 
-    `link` is an address in the client's subnet. `token` is a request ID that dnsmasq copies to its reply.
-
-    The message includes the client's MAC address. Otherwise, dnsmasq would look the MAC address up with
-    neighbour discovery, and all clients would have to wait (src/dhcp6.c, get_client_mac).
+    The message includes the client's MAC address. Without it, dnsmasq would block all clients while it runs
+    neighbour discovery (src/dhcp6.c, get_client_mac).
     """
     options = _without(request.options, (CLIENT_ID, SERVER_ID, RAPID_COMMIT, IA_NA, IA_TA))
     if client_id := dict(request.options).get(CLIENT_ID):
@@ -114,9 +110,9 @@ def parse_relay_reply(message: bytes) -> tuple[bytes, Options]:
 def build_reply(request: Request, offer: Options, reserved: Reserved) -> bytes | None:
     """Return the reply to the client, or None if dnsmasq has not yet loaded the client's reservation."""
     requested = dict(request.options)
-    # Copy the server ID from the request to the reply, even if the ID belongs to another server.
+    # Reply with the DHCPv6 server ID that the client sent, even if it is another server's ID.
     # A client that has changed networks still sends its old server's ID until it rebinds.
-    # No other DHCPv6 server receives the client's messages, so replies cannot conflict.
+    # Using another server's ID is safe, because the client can reach only this DHCPv6 server.
     identifiers = dict(offer) | requested
     body = b"".join(
         _option(code, identifiers[code]) for code in (CLIENT_ID, SERVER_ID) if code in identifiers
@@ -151,9 +147,9 @@ def _served_association(request: Request) -> Association | None:
 
 
 def _offered_times(offer: Options) -> tuple[bytes, bytes]:
-    """Return the encoded timers T1 and T2 and the encoded address lifetimes from dnsmasq's offer.
+    """Extract the renewal timers (T1, T2) and the address lifetimes from a DHCPv6 offer, as bytes.
 
-    The lifetimes are empty if dnsmasq offers no address.
+    The lifetimes are empty if the offer contains no address.
     """
     association = dict(offer).get(IA_NA, b"")
     address = dict(_parse_options(association[_IA_HEADER_BYTES[IA_NA] :])).get(IA_ADDRESS, b"")
@@ -182,10 +178,10 @@ def _answer_associations(
 
 
 def _choose_addresses(reserved: Reserved, named: Collection[IPv6Address]) -> Iterator[IPv6Address]:
-    """Choose which of a client's reserved IPv6 addresses to lease.
+    """Yield the IPv6 addresses to lease to a client, chosen from the client's reservations.
 
-    The client gets the reserved addresses that it requested. If it requested none of them in a subnet, it
-    gets its last reserved address in that subnet.
+    In each subnet, prefer the addresses that the client requested. Fall back to the last reservation in the
+    list.
     """
     for addresses in reserved:
         yield from [address for address in addresses if address in named] or addresses[-1:]

@@ -143,13 +143,11 @@ def _reply_packet(source: bytes, destination: bytes, message: bytes) -> bytes:
 
 
 def _open_relay_socket(namespace: str) -> socket.socket:
-    """Open the socket that relays DHCPv6 messages to dnsmasq.
+    """Open the socket that relays DHCPv6 messages to dnsmasq, inside dnsmasq's namespace.
 
-    Multicast packets from the socket never leave dnsmasq's network namespace.
-
-    The socket must share UDP port 547 with dnsmasq, because dnsmasq sends its replies to that port. The
-    dnsmasq option `bind-dynamic` allows the port to be shared (dnsmasq 2.90, src/dhcp6.c, dhcp6_init). The
-    socket binds to the link-local address, so that Linux delivers the replies to it and not back to dnsmasq.
+    dnsmasq both listens on and replies to UDP port 547. This socket shares the port, and binds to the
+    link-local address so that it gets the replies. Sharing requires the dnsmasq option `bind-dynamic`
+    (dnsmasq 2.90, src/dhcp6.c, dhcp6_init).
     """
     enter(namespace)
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:

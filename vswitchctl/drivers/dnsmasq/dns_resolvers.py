@@ -1,7 +1,7 @@
 """Query the upstream DNS resolvers with failover, and choose the reply for the client.
 
-The resolvers are always tried in their configured order, regardless of which replied most recently. The order
-matters because the first resolver often knows internal names that later resolvers report as NXDOMAIN.
+The resolvers are always tried in the configured order, because often only the first resolver knows internal
+names.
 """
 
 from __future__ import annotations
@@ -56,17 +56,16 @@ class _Resolver:
 
     @property
     def timeout(self) -> float:
-        """Return the timeout in seconds for this DNS resolver's reply.
+        """Return how many seconds to wait for this DNS resolver.
 
-        If a fallback resolver replies with NXDOMAIN or no records, the relay still waits this long for a
-        better reply.
+        A negative reply from a backup resolver, such as NXDOMAIN, does not shorten the wait.
         """
         return SHORT_HEAD_START if time.monotonic() < self.silent_until else RESOLVER_TIMEOUT
 
     async def ask(self, send: Ask, query: bytes) -> bytes | None:
-        """Send a query to the resolver, and return the reply.
+        """Send a DNS query to the resolver, and return the reply.
 
-        If the call is cancelled after a long wait, record the resolver as slow or unresponsive.
+        If the caller gives up because the reply takes too long, mark the resolver as slow or unresponsive.
         """
         started = time.monotonic()
         try:

@@ -46,8 +46,8 @@ class ServiceDriver:
     def __init__(self, directory: Path = DIRECTORY, keeper_ended: Callable[[], None] = lambda: None) -> None:
         """Create the driver, and find the existing dnsmasq instances.
 
-        The callback `keeper_ended` runs in a background thread if the dnsmasq supervisor process exits. Call
-        the method `bring()` to restart the supervisor.
+        If the process that supervises dnsmasq exits, a background thread calls `keeper_ended()`. The next
+        call to `bring()` restarts that process.
         """
         self._directory = directory
         self._keeper_ended = keeper_ended
@@ -76,8 +76,8 @@ class ServiceDriver:
     def bring(self, services: Mapping[str, ServiceSpec], *, moved: bool) -> dict[Owner, str]:
         """Start or update dnsmasq for each network, and return an error message for each failure.
 
-        Set `moved` if network devices have changed since the last call. All instances are then checked again,
-        because their namespaces may have been replaced.
+        Pass `moved=True` after network devices have changed. This forces a check of every dnsmasq, in case
+        its namespace was replaced.
         """
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
@@ -96,10 +96,10 @@ class ServiceDriver:
         return failures
 
     def _protect_and_update(self, namespace: str, spec: ServiceSpec) -> None:
-        """Add the packet filter and blackhole rules to a namespace, and then update its dnsmasq.
+        """Set up packet filtering in dnsmasq's namespace, and then update dnsmasq.
 
-        The filter and the rules are added only once. Afterwards, the dnsmasq supervisor process keeps them in
-        place. dnsmasq is updated even if they cannot be added.
+        Filtering is set up only once, because the supervisor process maintains it afterwards. dnsmasq is
+        updated even if the setup fails.
         """
         try:
             if namespace not in self._protected:

@@ -1,7 +1,7 @@
 """Start, stop and reload one dnsmasq process in a network namespace.
 
-Each dnsmasq has a configuration directory, which remains when the vswitchctl daemon exits. dnsmasq reloads
-its files as an unprivileged user, so they cannot be stored in the daemon's private directory.
+dnsmasq runs as an unprivileged user and cannot read the daemon's private directory. Each dnsmasq therefore
+has its own configuration directory, which outlives the daemon.
 """
 
 from __future__ import annotations
@@ -60,9 +60,8 @@ RELOADABLE_FILES: Final = frozenset({RESERVATIONS, OPTIONS, NAMES})
 LOADED: Final = "loaded"
 """The name of a marker file, which shows that dnsmasq has loaded its current configuration.
 
-The daemon deletes the file before a configuration change, and writes dnsmasq's PID to it afterwards. A
-missing file therefore indicates an interrupted change. The daemon then restarts dnsmasq to clear any stale
-leases.
+If the file is missing, a configuration change was interrupted. The daemon then restarts dnsmasq to clear
+stale leases.
 """
 
 _IPV6_FORWARDING: Final = Path("/proc/sys/net/ipv6/conf/all/forwarding")
@@ -95,9 +94,9 @@ class Instance:
 
     @property
     def pid(self) -> int | None:
-        """Return the PID of dnsmasq, or None if dnsmasq is not running in the instance's namespace.
+        """Return the PID of dnsmasq, or None if dnsmasq is not running.
 
-        A process in a deleted namespace of the same name does not count.
+        If the network namespace was recreated, a dnsmasq in the old namespace is ignored.
         """
         pid = read_pid(self.pidfile, PROGRAM)
         return pid if pid is not None and runs_in(pid, self.namespace) else None
@@ -170,9 +169,9 @@ class Instance:
     def _needs_restart(self, changed: Mapping[str, str]) -> bool:
         """Check whether the changed files require a restart of dnsmasq instead of a reload.
 
-        A changed or deleted DHCP reservation requires a restart, because a reload keeps the old lease
-        (dnsmasq 2.90, src/lease.c, lease_update_from_configs). The old lease would keep its name in DNS, and
-        block its address for new clients (src/rfc2131.c, DHCPDISCOVER).
+        Changing or deleting a DHCP reservation requires a restart. After a reload, the old lease would still
+        occupy its IP address and DNS name. See lease_update_from_configs in src/lease.c and DHCPDISCOVER in
+        src/rfc2131.c of dnsmasq 2.90.
         """
         if SETTINGS in changed:
             return True

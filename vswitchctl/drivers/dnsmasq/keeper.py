@@ -1,11 +1,8 @@
-"""A helper process (the keeper) that restarts dnsmasq after a crash and relays its DNS queries.
+"""The keeper, a process that supervises dnsmasq even while the vswitchctl daemon is stopped.
 
-Each dnsmasq runs in an isolated network namespace and cannot reach upstream DNS servers. The keeper forwards
-the queries through the host's network. Only DNS messages can therefore pass between a tenant's network and
-the host.
-
-The keeper also repairs dnsmasq's packet filter and blackhole routing rules, and runs a DHCPv6 proxy. The
-keeper continues to run while the vswitchctl daemon is stopped.
+The keeper restarts dnsmasq after a crash, repairs its packet filtering, and proxies DHCPv6. It also relays
+dnsmasq's queries to the upstream DNS servers, because dnsmasq's namespace is isolated from the host's
+network.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Check that dnsmasq replies, by sending a DNS query from inside dnsmasq's namespace.
+"""Check the health of dnsmasq by sending a DNS query from inside its namespace.
 
-dnsmasq serves DHCP and DNS in one loop of one thread (dnsmasq 2.90, src/dnsmasq.c, main). A process that
-replies to a DNS query therefore also reads DHCP requests. The check sends no DHCP request, because such a
-request would change dnsmasq's leases.
+DHCP is not tested, because a DHCP request would change the leases. Testing DNS is enough, because one thread
+serves both protocols (dnsmasq 2.90, src/dnsmasq.c, main).
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ def replying_services(addresses: Mapping[str, str], timeout: float) -> set[str]:
             selector.register(query_socket, selectors.EVENT_READ, namespace)
         for _ in range(_ATTEMPTS):
             for namespace, query_socket in waiting.items():
-                # Sending fails if dnsmasq's IP address is missing, and dnsmasq then counts as not replying.
+                # Treat a send error, for example from a missing IP address, as an unanswered query.
                 with suppress(OSError):
                     query_socket.sendto(_QUERY, (addresses[namespace], _DNS_PORT))
             deadline = time.monotonic() + timeout / _ATTEMPTS

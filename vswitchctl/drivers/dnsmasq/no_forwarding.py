@@ -1,8 +1,8 @@
-"""Prevents the network namespace of dnsmasq from acting as a router.
+"""Prevent the network namespace of dnsmasq from acting as a router.
 
-The IPv6 forwarding sysctl has to stay on in the namespace (see `instance.py`), and a new namespace inherits
-IPv4 forwarding from the host. A blackhole routing rule therefore discards every incoming packet that is not
-for a local address. Linux sends no ICMP redirect or error for the discarded packets.
+A blackhole routing rule silently drops every packet that the namespace would forward. Sysctls alone are not
+enough: IPv6 forwarding must stay on (see `instance.py`), and a new namespace inherits IPv4 forwarding from
+the host.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ RULE_PRIORITY: Final = 1
 _ADD_RULE: Final = (rtnl.RTM_NEWRULE, NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE)
 """The netlink message type and flags for adding a routing rule.
 
-pyroute2's "add" command is not used, because it sets NLM_F_EXCL. That flag can make Linux reject the new rule
-as a duplicate if a more specific rule exists.
+Unlike pyroute2's "add" command, the flags omit NLM_F_EXCL. With NLM_F_EXCL, Linux can mistake the new rule
+for a duplicate of a more specific rule.
 """
 
 _ALWAYS_LISTED: Final = ("FRA_TABLE", "FRA_SUPPRESS_PREFIXLEN", "FRA_PROTOCOL")

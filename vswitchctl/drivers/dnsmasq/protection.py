@@ -112,10 +112,9 @@ def _open_change_socket() -> socket.socket:
 
 
 async def _keep_protected(instance: Instance, changes: socket.socket, report: Callable[[str], None]) -> None:
-    """Repair the packet filter and blackhole rules now and after each netlink notification.
+    """Restore dnsmasq's packet filter and blackhole rules whenever netlink reports a change.
 
-    The task runs until it is cancelled. It calls `report` with the message of each new failure, and with an
-    empty string after a recovery.
+    New error messages are passed to `report`. An empty message means that the error has cleared.
     """
     last_failure = ""
     while True:
@@ -139,5 +138,5 @@ async def _wait_for_changes(changes: socket.socket) -> None:
         while True:
             changes.recv(1)
     except OSError as error:
-        if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # Ignore an empty or overflowed queue.
+        if error.errno not in (errno.EAGAIN, errno.ENOBUFS):  # An empty or full socket buffer is harmless.
             raise

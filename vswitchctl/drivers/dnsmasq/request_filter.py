@@ -1,11 +1,10 @@
-"""A tc ingress filter that protects dnsmasq from forged and harmful client requests.
+"""A tc ingress filter that protects dnsmasq from malicious DHCP requests.
 
-OpenFlow cannot inspect the DHCP payload, and dnsmasq trusts it. Without the filter, a client could claim
-another client's MAC address. A client could also disable a reservation for ten minutes by sending a
-DHCPDECLINE (see src/rfc2131.c and src/rfc3315.c of dnsmasq).
+A client could forge its MAC address in a request, or send a DHCPDECLINE to disable a reservation for ten
+minutes (see dnsmasq's src/rfc2131.c and src/rfc3315.c). OpenFlow cannot stop these attacks, because it cannot
+read DHCP payloads.
 
-The filter runs on the interface inside dnsmasq's namespace. It drops all DHCPv6 messages from clients,
-because DHCPv6 must go through a proxy (`dhcp6_proxy.py`).
+The filter also drops all DHCPv6 requests, which `dhcp6_proxy.py` handles instead.
 """
 
 from __future__ import annotations
@@ -113,7 +112,7 @@ def _check_ipv4() -> Iterator[Line]:
     yield from _accept_only(bpf.LOAD_HALF, IPV4_PAYLOAD + DESTINATION_PORT, DNS_PORT)
     yield "icmp"
     yield Instruction(bpf.LOAD_HALF, IPV4_FRAGMENT)
-    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Accept all fragments after the first.
+    yield Instruction(bpf.IF_ANY_BIT, 0x1FFF, then="accept")  # Accept non-initial IPv4 fragments.
     yield from _accept_only(bpf.LOAD_BYTE, IPV4_PAYLOAD, ICMP_ECHO_REQUEST)
 
 
@@ -139,8 +138,8 @@ def _check_dhcp_client() -> Iterator[Line]:
 def _check_dhcp_type() -> Iterator[Line]:
     """Yield BPF instructions that drop unwanted DHCP message types, such as DHCPDECLINE.
 
-    Like dnsmasq, the filter reads only the first "message type" option. A message without that option is a
-    BOOTP request. BOOTP requests are accepted even if their options are truncated.
+    Like dnsmasq, the filter reads only the first "message type" option. BOOTP requests have no such option,
+    and are accepted even with truncated options.
     """
     yield Instruction(bpf.LOAD_WORD, COOKIE)
     yield Instruction(bpf.IF_EQUAL, MAGIC_COOKIE, otherwise="accept")

@@ -51,7 +51,7 @@ async def refuse_outdated_renewals(instance: Instance, clients: ClientSockets) -
             if frame.startswith(mac, frames.CHADDR) and reservations.is_outdated(mac, leased):
                 server = fcntl.ioctl(clients, _SIOCGIFADDR, struct.pack("40s", DEVICE.encode()))[20:24]
                 clients.send(mac, frames.IPV4, _nak_packet(frame, mac, server, leased))
-        except OSError as error:  # Only log the error, because dnsmasq also sends a DHCP NAK.
+        except OSError as error:  # A failed unicast NAK is not fatal, as dnsmasq broadcasts its own.
             LOG.debug("cannot send a DHCP NAK in namespace %s: %s", instance.namespace, error)
 
 

@@ -70,13 +70,10 @@ def _parse_addresses(reported: Any) -> Iterator[tuple[str, tuple[str, ...]]]:
 def attach(
     handle: Any, domain: Domain, mac: str, model: str, *, config: bool, checksums: bool, mtu: int
 ) -> None:
-    """Attach a NIC of type 'ethernet' to a domain.
+    """Attach a NIC of type 'ethernet' to a libvirt domain.
 
-    If `config` is true, the NIC is added to the domain's persistent XML. If `checksums` is true, the VM may
-    offload checksums to the host.
-
-    Raises UserError if the domain already has the MAC address, or if the domain is stopped and `config` is
-    false.
+    `config=True` makes the change persistent, and is required for a stopped domain. `checksums=True` allows
+    checksum offloading. Raises UserError if the domain already has the MAC address.
     """
     if any(interface.mac == mac for interface in domain.interfaces):
         raise UserError(

@@ -1,8 +1,7 @@
 """Maintain a connection to libvirt, and cache libvirt's domains and networks.
 
-Events from libvirt update the cache, and a lost connection is opened again. Callers read only the cache,
-while background threads make the libvirt calls. The reason is that any call blocks while libvirtd hangs.
-Since libvirt 11.0, a call about a domain also blocks while the domain has a job.
+Background threads update the cache, so that readers never wait for libvirt. A libvirt call can block if
+libvirtd hangs or, since libvirt 11.0, if the domain is busy with a job.
 """
 
 from __future__ import annotations
@@ -75,8 +74,8 @@ class LibvirtState:
 def has_resumed(known: Domain | None, answer: Domain) -> bool:
     """Return whether a domain is running again after it was paused for an outgoing migration.
 
-    A delayed reply from libvirt may still show the state from before the pause. Ignore the result while a
-    newer query for the domain is pending.
+    Callers must ignore the result while a newer libvirt query is pending, because the state may date from
+    before the pause.
     """
     return known is not None and known.migration == "out" and answer.runs
 
@@ -168,12 +167,11 @@ class Connection:
     def _check_queued_domains(self) -> None:
         """Check for each queued domain whether it is migrating to this host.
 
-        A check can block until the domain has started. The checks run one at a time, to stay within
-        libvirtd's limit on concurrent requests per client.
+        The checks can block, and libvirtd limits concurrent requests, so only one check runs at a time.
         """
         while True:
             with self._wake:
-                # A domain that has finished starting no longer needs the check for an incoming migration.
+                # Skip the queued domains that have already finished starting.
                 while self._check_queue and self._check_queue[0] not in self._asked:
                     self._check_queue.popleft()
                 if not self._check_queue:
@@ -228,10 +226,10 @@ class Connection:
             )
 
     def _life_event(self, _connection: Any, domain: Any, event: int, detail: int, _: Any) -> None:
-        """Handle a libvirt lifecycle event by scheduling a cache update for the domain.
+        """Schedule a cache update for a domain after a libvirt lifecycle event.
 
-        A pause for an outgoing migration is recorded immediately, so that the daemon can redirect the VM's
-        traffic without delay.
+        If the VM has paused to migrate away, record that immediately, so that its traffic can be redirected
+        without delay.
         """
         uuid = domain.UUIDString()
         with self._wake:
@@ -409,8 +407,8 @@ class Connection:
     def _read(self, uuids: Collection[str], there: Mapping[str, str] | None) -> LibvirtState:
         """Read the given domains from libvirt, and return an updated copy of the cache.
 
-        The caller may pass all existing domains as {UUID: name} in the argument `there`. Any other domain is
-        then removed from the cache.
+        The optional argument `there` lists all existing domains, so that deleted domains can be removed from
+        the cache.
         """
         cached = self.told.domains
         domains = dict(cached) if there is None else {uuid: cached[uuid] for uuid in there if uuid in cached}
@@ -431,8 +429,8 @@ class Connection:
     def _domain(self, connection: Any, uuid: str) -> Domain | None:
         """Read one domain from libvirt. This method runs in a thread of the reader pool."""
         domain = read_domain(connection, self.uri, uuid, self.told.domains.get(uuid), self._coming)
-        # Stop expecting an incoming migration once the domain is neither starting nor migrating.
-        # Events alone are not enough, because libvirt sends no event if a domain fails to start.
+        # Clear the "incoming migration" state of a domain that is neither starting nor migrating.
+        # A failed domain start must be detected here, because libvirt sends no event for it.
         if domain is None or not (domain.starting or domain.migration):
             with self._wake:
                 self._asked.discard(uuid)

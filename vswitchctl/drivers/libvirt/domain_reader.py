@@ -57,11 +57,8 @@ def call_if_exists(call: Callable[[], T]) -> T | None:
 def is_incoming(domain: Any) -> bool:
     """Return whether a starting domain is migrating from another host. Raises libvirtError.
 
-    This check is needed because libvirt's migration event comes late, when most of the memory may already be
-    copied.
-
-    If the domain is booting normally, the call blocks until the domain has started
-    (qemuDomainGetJobStatsInternal in src/qemu/qemu_driver.c).
+    This check detects a migration much earlier than libvirt's event does. During a normal boot, it blocks
+    until the domain has started (qemuDomainGetJobStatsInternal in src/qemu/qemu_driver.c).
     """
     try:
         domain.jobInfo()
@@ -78,10 +75,8 @@ def read_domain(
 ) -> Domain | None:
     """Read a domain from libvirt by UUID, or return None if the domain no longer exists.
 
-    If reading the details fails, return the domain's last known state with an error message. Raises
-    libvirtError only if the connection fails.
-
-    The argument `coming` lists the UUIDs of the domains that are migrating to this host.
+    Raise libvirtError if the connection fails. If only the domain's details are unreadable, return its last
+    known state with an error message.
     """
     domain: Any = call_if_exists(partial(connection.lookupByUUIDString, uuid))
     if domain is None:
@@ -128,7 +123,7 @@ def _migration_direction(
     if (state, reason) != _MIGRATING:
         return "out" if (state, reason) in _POST_COPY_STATES else ""
     if former is not None and (former.runs or former.migration):
-        # Avoid querying the busy QEMU process: a domain that was running here must be migrating away.
+        # Infer the migration's direction from the domain's last state, to avoid querying a busy QEMU.
         return former.migration or "out"
     return "in" if is_incoming(domain) else "out"
 

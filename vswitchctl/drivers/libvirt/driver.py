@@ -50,14 +50,12 @@ def _translate_errors(domain: Domain) -> Iterator[None]:
 
 
 class LibvirtDriver:
-    """Tracks the domains and networks of libvirt URIs such as 'qemu:///system'.
+    """Tracks libvirt's domains and networks, and changes them only at a user's request.
 
-    The driver changes domains and networks only at a user's request. While libvirtd is down, `read` returns
-    the last known state and reports the URI as unreachable.
+    While libvirtd is down, the driver serves the last known state.
 
-    A background thread calls `on_change` whenever the tracked state changes. If a domain pauses for an
-    outgoing migration, the thread calls `on_leaving` first, so that the VM's traffic can be redirected
-    without delay.
+    A background thread calls `on_change` after each change. When a VM pauses to migrate away, the thread
+    first calls `on_leaving`, so that traffic can be redirected quickly.
     """
 
     def __init__(

@@ -1,10 +1,10 @@
-"""Write libvirt's DHCP lease file, so that libvirt knows VM addresses on vswitchctl networks.
+"""Write libvirt's DHCP lease file (BRIDGE.status), so that libvirt knows the VMs' IP addresses.
 
-Normally, libvirt's own dnsmasq fills the file BRIDGE.status. That dnsmasq does not run on vswitchctl
-networks, and libvirt has no API for adding a lease.
+The file is written directly, because libvirt has no API for adding a lease and does not serve DHCP on
+vswitchctl networks.
 
-libvirt rereads the file for every lease query, and deletes the file when the network is removed. See
-networkGetDHCPLeases and networkRemoveInactive in src/network/bridge_driver.c of libvirt 9.0 and 11.3.
+libvirt reads the file for each lease query, and deletes it with the network (see src/network/bridge_driver.c
+in libvirt 9.0 and 11.3).
 """
 
 from __future__ import annotations

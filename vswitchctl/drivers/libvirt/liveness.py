@@ -1,4 +1,4 @@
-"""Probe libvirtd on demand, because keepalives need 20 seconds to detect that libvirtd hangs."""
+"""Check quickly whether libvirtd responds. Keepalives would take 20 seconds to detect a hang."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Find local state that a cold migration would leave behind: disks, TPM, UEFI variables, devices, secrets.
+"""Find the VM resources, such as local disks, that a cold migration would leave behind.
 
-libvirt's offline migration transfers the XML and nothing else (virsh(1), `migrate --offline`).
+libvirt's offline migration copies only the domain's XML (see `migrate --offline` in virsh(1)).
 """
 
 from __future__ import annotations
@@ -46,9 +46,7 @@ class LocalItem(NamedTuple):
 def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, ...]:
     """Return the disks, devices and other VM resources that a migration would leave behind.
 
-    The argument `there` is a function that connects to libvirt on the destination host.
-
-    Raises UserError if the domain cannot migrate because it has snapshots or a saved memory image.
+    Raises UserError if snapshots or a saved memory image prevent the migration.
     """
     if domain.snapshotNum():
         raise UserError(

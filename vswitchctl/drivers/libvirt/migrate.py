@@ -1,8 +1,8 @@
 """Run, monitor and abort live and cold VM migrations through libvirt.
 
-A cold migration does not copy the files of a VM's emulated TPM, so they must survive on the source host.
-libvirt's "undefine source" flag would delete the files (qemuDomainRemoveInactive in src/qemu/qemu_domain.c).
-This module therefore undefines the source domain in a separate step.
+A cold migration does not copy the VM's TPM files. To preserve them, this module undefines the source domain
+itself. libvirt's "undefine source" flag would delete the files (qemuDomainRemoveInactive in
+src/qemu/qemu_domain.c).
 """
 
 from __future__ import annotations
@@ -55,14 +55,12 @@ class _Destination:
 
 
 def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[MigrationProgress]:
-    """Migrate a libvirt domain to `uri`, and yield the progress.
+    """Migrate a running or stopped libvirt domain to `uri`, and yield the progress.
 
-    If the domain is not running, only its definition is moved (cold migration). Closing the generator aborts
-    the migration. In the post-copy phase an abort is impossible, so closing waits for the migration to
-    finish.
+    Close the generator to abort. Once post-copy has begun, closing waits for the migration to finish instead.
 
-    Raises UserError if libvirt fails, or if the VM would lose local resources, such as disks, without the
-    user's consent. Raises Aborted if the migration is aborted.
+    Raises Aborted after an abort. Raises UserError if libvirt fails, or if local resources such as disks
+    would be left behind without the user's consent.
     """
     name, uuid, running = domain.name(), domain.UUIDString(), bool(domain.isActive())
     with closing(_Destination(uri)) as destination:
@@ -187,8 +185,8 @@ def _run_migration(
         raise Aborted("the migration was aborted", "the VM stays on the source host")
     if failure:
         raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
-    # Leave the downtime out of the final report, because only an estimate is available here.
-    # A very fast migration has no statistics, so assume that all of the VM's memory was copied.
+    # Omit the VM's downtime from the last progress report, because it is only an estimate.
+    # If the migration was too fast to collect statistics, report the VM's memory size as copied.
     final_values = {
         "phase": "done",
         "remaining": 0,
@@ -208,10 +206,10 @@ def _is_memory_split(domain: Any) -> bool:
 
 
 def resume_command(name: str, uri: str, request: MigrationRequest) -> str:
-    """Return the virsh command that resumes an interrupted post-copy migration (libvirt 8.5 and later).
+    """Return the virsh command that resumes an interrupted post-copy migration.
 
-    The command fails while QEMU on the destination host is itself waiting for a missing memory page, because
-    QEMU's monitor then hangs (https://gitlab.com/qemu-project/qemu/-/issues/1052).
+    The command needs libvirt 8.5 or later. It fails if the destination QEMU is blocked on a missing memory
+    page (https://gitlab.com/qemu-project/qemu/-/issues/1052).
     """
     options = (" --tls" if request.tls else "") + (
         f" --migrateuri {request.transfer}" if request.transfer else ""
