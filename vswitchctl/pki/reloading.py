@@ -19,9 +19,8 @@ Stamp = tuple[int, int, int] | None
 class FileBackedCache(Generic[T]):
     """A thread-safe cache for a value that is loaded from files.
 
-    Each access checks the files for changes. The check takes microseconds, so no file watcher is needed. If
-    the files are invalid, for example during an update, the cache keeps the previous value until the files
-    change again.
+    Each access checks whether the files have changed, which takes only microseconds. If the new files are
+    invalid, the cache keeps the old value.
     """
 
     def __init__(self, make: Callable[[], T], files: Sequence[Path]) -> None:

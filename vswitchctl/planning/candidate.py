@@ -26,10 +26,8 @@ def compile_candidate(
 ) -> DesiredState:
     """Compute the devices and flows that this host would need for a proposed topology.
 
-    Pause the reconcile loop before calling this function. New ports do not exist yet, so their flows use
-    predicted port numbers. Unchanged flows come from a cache.
-
-    Raises InternalError if the proposal causes a compiler error, either in itself or in another topology.
+    The caller must pause the reconcile loop first. Raises InternalError if the proposal would cause any
+    topology to fail to compile.
     """
     stored = {name: entry for name, entry in loop.read_intent().items() if entry.concerns(loop.host)}
     current = stored.get(candidate.topology.name)

@@ -1,10 +1,7 @@
 """Track a topology change until every affected host has reported success or failure.
 
-Each host reports its result in a status row of the shared database. Until then, the change counts as in
-progress on that host.
-
-If a topology is deleted, each host is first given a status row. The host deletes its row to show that it has
-finished cleaning up.
+Each host writes its result to its own status row in the shared database. To report that it has removed a
+topology, the host deletes that row.
 """
 
 from __future__ import annotations

@@ -28,13 +28,10 @@ from vswitchctl.topology.validate import finding_at, validate_policy
 def node_change(
     stored: Stored, name: str, document: NodeDocument | None, source: str = "", *, create: bool = False
 ) -> ChangeSet:
-    """Build and validate the change that stores a node, or removes the node if `document` is None.
+    """Build and validate a change that saves one node, or deletes it if `document` is None.
 
-    The change includes the node's automatically assigned IP addresses. `source` is the 'file:line' at which
-    the node is declared.
-
-    Raises Outdated if `create` is true and the node already exists. Can also raise InvalidTopology, UserError
-    and NotFound.
+    Automatic IP addresses are assigned in this step. Raises Outdated if the caller asks to create a node that
+    already exists. Other errors raise InvalidTopology, UserError or NotFound.
     """
     topology = stored.declared
     if create and name in topology.nodes:
@@ -121,10 +118,10 @@ def refuse_invalid_change(stored: Stored, change: ChangeSet) -> None:
 
 
 def _may_exceed_limits(topology: Topology, change: ChangeSet) -> bool:
-    """Check quickly whether a node change might exceed the limits on the number of flows.
+    """Check quickly whether changing a node could create too many OpenFlow flows.
 
-    Even one new interface can be costly: its bridge may need flows for all routes and port forwards of a
-    router. If the result is False, the caller need not count the flows, which is slow.
+    One new interface can require flows for every route of a router. Counting flows is slow, so callers do it
+    only if this check returns True.
     """
     interfaces = (interface for node in change.written("nodes") for interface in node.interfaces.values())
     routers = (router for router in topology.routers.values() if router.routes or router.forwards)

@@ -22,10 +22,9 @@ ReadHosts = Callable[[], Mapping[str, StoredHost]]
 
 @dataclass(frozen=True, kw_only=True)
 class HostCheck:
-    """The data that a feature needs to check whether this host can implement a topology.
+    """The input for checking whether this host can implement its part of a topology.
 
-    The field `topology` contains only this host's part of the topology. Call the `read_*` functions only if
-    necessary. They return live data, which prevents the check's result from being cached.
+    Call the `read_*` functions only if necessary, because a check that reads live data cannot be cached.
     """
 
     topology: Topology
@@ -80,9 +79,9 @@ class PlanHooks(Hooks):
     """Yield warnings about the parts of the topology that will not work on this host."""
 
     plan_apply: Callable[[HostPlan], ResourcePlan] = lambda _: ResourcePlan()
-    """Return the changes that applying the topology would make to this feature's resources.
+    """This hook lists how applying the topology would change the feature's resources.
 
-    If the hook returns a change for an object, the plan omits its usual "not ready" warning for that object.
+    The plan shows no "not ready" warning for an object that is about to be changed.
     """
 
     plan_destroy: Callable[[HostPlan], Iterable[ChangeView]] = lambda _: ()

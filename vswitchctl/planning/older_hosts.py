@@ -34,8 +34,7 @@ def refuse_new_keys(
 ) -> None:
     """Raise Conflict if a host's vswitchctl release is too old for a setting in the topology.
 
-    The argument `home` names the host to check if the topology lists no hosts. The argument `before` is the
-    stored version of the topology.
+    If the topology lists no hosts, only its default host (`home`) is checked.
     """
     if releases := required_releases(topology):
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)

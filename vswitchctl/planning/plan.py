@@ -253,8 +253,7 @@ class Planner:
     ) -> DesiredState:
         """Compute the devices and flows that this host needs for a proposed topology.
 
-        The argument `declared` is this host's part of the topology file, before any VM has migrated. Raises
-        Conflict if this host cannot implement the topology.
+        Raises Conflict if this host cannot implement the topology.
         """
         stored = intent.get(declared.name)
         refuse_lost_protection(declared, None if stored is None else stored.topology, host.facts.vms)
@@ -339,10 +338,8 @@ class Planner:
     def _refuse(self, candidate: Stored, intent: Intent, host: _HostSnapshot) -> None:
         """Raise Conflict if this host cannot implement the proposed topology.
 
-        A successful result is cached until a topology or the host changes. The checks ignore the proposed
-        ACLs and groups, so editing them keeps the cache valid.
-
-        The result is not cached if it depends on settings that the daemon does not monitor, such as qdiscs.
+        A successful check is not repeated if only the proposed ACLs or groups change. Checks that read live
+        data, such as qdiscs, are always repeated.
         """
         others = (stored for name, stored in intent.items() if name != candidate.topology.name)
         layouts = (

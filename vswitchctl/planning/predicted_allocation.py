@@ -38,8 +38,8 @@ class CandidateNumbers:
     def __call__(self, layout: Topology, stored: Stored, home: str, intent: Intent) -> AllocatedNumbers:
         """Return the VLAN tags, conntrack zones, meter numbers and VNIs for a proposed topology.
 
-        Pass the proposed topology, without its ACLs and groups, in `layout`. Pass the current version in
-        `stored`. Raises Conflict if there are not enough free numbers.
+        The caller must strip the ACLs and groups from the topology. Raises Conflict if there are not enough
+        free numbers.
         """
         others = (entry for name, entry in intent.items() if name != layout.name)
         return self._allocated(

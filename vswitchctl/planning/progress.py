@@ -1,11 +1,7 @@
 """Track the progress of apply, rollback and destroy operations on this host.
 
-The reconcile loop does the work, and this module only observes it. An operation ends when the loop has
-verified the change or has failed. If a resource such as an uplink is missing, the operation stays in
-progress.
-
-In the event journal, an operation's changes always appear before its end event. This order holds because the
-loop logs the changes before it calls `Operations.passed`.
+An operation ends when the reconcile loop reports success or failure. It stays in progress while a resource,
+such as an uplink, is missing. The event journal always lists an operation's changes before its end.
 """
 
 from __future__ import annotations
@@ -70,8 +66,8 @@ class Operations(Watcher):
     def moment(self) -> int:
         """Return the number of the most recently started reconcile pass.
 
-        Call this method before storing a topology change, and give the result to `begin()`. The operation
-        then ignores the passes that started before the change.
+        Read the number before storing a topology change. `begin()` needs it to ignore results that are older
+        than the change.
         """
         return self._loop.begun()
 
@@ -86,8 +82,8 @@ class Operations(Watcher):
     ) -> OperationView:
         """Start tracking the progress of a stored topology change, and wake the reconcile loop.
 
-        Reconcile passes up to the number `since` are ignored, because they started before the change. Pass
-        `here=False` if the change does not affect this host. The operation then finishes immediately.
+        Only reconcile passes with a number above `since` count. If the change does not affect this host
+        (`here=False`), the operation finishes immediately.
         """
         view = OperationView(
             id=uuid.uuid4().hex[:12],
@@ -108,8 +104,7 @@ class Operations(Watcher):
             self._record_event(
                 EventKind.OPERATION_BEGUN, view, f"the {kind} operation on topology {topology} has started"
             )
-        # Avoid a redundant reconcile pass if a new pass has already started during the apply.
-        # Every update of the topology database triggers a reconcile pass anyway.
+        # Wake the reconcile loop, unless saving the topology to the database has already woken it.
         if kind == "destroy" or self._loop.begun() <= since:
             self._loop.mark()
         return view
@@ -188,10 +183,10 @@ class Operations(Watcher):
 
     @contextmanager
     def at_end(self, operation_id: str, call: Callable[[], None]) -> Iterator[None]:
-        """Register a callback for the end of an operation, for the duration of a `with` block.
+        """Run a callback when an operation ends, as long as the `with` block is active.
 
-        An operation that is dropped from the history counts as ended. If the operation has already ended, the
-        callback runs immediately. The callback can run in any thread and must not block.
+        The callback runs immediately if the operation is finished or unknown. It can run in any thread and
+        must not block.
         """
         key = object()
         with self._lock:
@@ -236,10 +231,9 @@ class Operations(Watcher):
             self._loop.wait(state, remaining)
 
     def _counted(self, timeout: float) -> Snapshot:
-        """Return a snapshot of the reconcile loop's state.
+        """Return the reconcile loop's state, after waiting for its latest result to be processed.
 
-        Before returning, wait up to `timeout` seconds until the tracked operations reflect the latest
-        reconcile pass.
+        The wait lasts at most `timeout` seconds.
         """
         snapshot = self._loop.snapshot()
         with self._lock:
@@ -279,7 +273,7 @@ _StateAndErrors = tuple[OperationState, tuple[str, ...]]
 def _destroy_state(_view: OperationView, outcome: Outcome | None, seen: bool) -> _StateAndErrors:
     """Return the state and the errors of a destroy operation after a reconcile pass.
 
-    Set `seen` only if the pass definitely started after the topology was deleted.
+    The flag `seen` means that the pass is known to have started after the topology was deleted.
     """
     if outcome is None:
         return (OperationState.DONE if seen else OperationState.RUNNING), ()

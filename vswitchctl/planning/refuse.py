@@ -107,7 +107,7 @@ def _ownership_problems(
                 f"{entity}: the node is marked as external, but device '{name}' is not a Linux bridge that "
                 "other software manages"
             )
-    elif node is None or isinstance(node, Uplink):  # An uplink or underlay device may already exist.
+    elif node is None or isinstance(node, Uplink):  # Uplinks and tunnels use existing NICs.
         if name in ovs.names and ovs.names[name] is None:
             bridge = ovs.foreign_ports.get(name, "").partition(" ")[0]
             problem = (
@@ -131,14 +131,11 @@ def refuse_ingress_qdisc_loss(
     filtered: Callable[[], Collection[str]],
     underlay: tuple[str, str] | None = None,
 ) -> None:
-    """Raise Conflict if a device would lose its ingress qdisc by becoming an Open vSwitch port.
+    """Raise Conflict if an uplink or underlay NIC would lose its ingress qdisc by joining a bridge.
 
-    Open vSwitch deletes the ingress qdisc of a new port:
-    https://github.com/openvswitch/ovs-issues/issues/210. Egress qdiscs can be preserved (see
-    `drivers/ovsdb/port_qos.py`).
-
-    The callback `filtered` lists the devices with an ingress qdisc. The uplinks are always checked. To check
-    the tunnel underlay's device too, pass (host, device) in `underlay`.
+    Open vSwitch deletes the ingress qdisc of every new port
+    (https://github.com/openvswitch/ovs-issues/issues/210). Egress qdiscs can be preserved, so they are not
+    checked.
     """
     ports = [
         (f"nodes/{name}", device)

@@ -31,12 +31,9 @@ def refuse_used_uplinks(
     uses: ReadDeviceUses,
     moved: Collection[str] = (),
 ) -> None:
-    """Raise Conflict if an uplink would take a NIC away from the host while the host is using it.
+    """Raise Conflict if the host still needs a NIC that would become a kernel datapath uplink.
 
-    Only uplinks on the kernel datapath are checked. The argument `moved` lists the NICs whose IP addresses
-    vswitchctl has already moved to a bridge port.
-
-    The same check runs again when the topology is applied (see `compiler/wiring_uplinks.py`).
+    `compiler/wiring_uplinks.py` repeats this check when the topology is applied.
     """
     devices = unattached_devices((uplink.device for uplink in uplinks), ovs)
     device_uses = uses(devices) if devices else {}

@@ -34,11 +34,10 @@ class RemotePlanner:
     def plan(
         self, candidate: Stored, intent: Intent, *, flows: bool, impact: bool = False
     ) -> tuple[PlanView, ...]:
-        """Return the planned changes for each remote switch in the proposed topology.
+        """Return the planned changes for each remote switch that is new or managed by this daemon.
 
-        An existing switch is skipped if this daemon does not manage it. Raises Conflict if a switch cannot
-        implement the topology, or if a new switch is unreachable. An existing switch that is unreachable
-        causes only a warning.
+        Raises Conflict if a switch cannot implement the topology. An unreachable switch raises Conflict if it
+        is new, and otherwise causes a warning.
         """
         stored = intent.get(candidate.topology.name)
         switches = tuple(self._switch_connections(candidate))
@@ -137,13 +136,10 @@ def _first_bridge(switch: RemoteSwitch) -> str:
 def _refuse_incapable(
     place: str, there: LoopHandle, ovs: ObservedOvs, desired: DesiredState, *, known: bool
 ) -> None:
-    """Raise Conflict if a remote switch cannot implement the topology.
+    """Raise Conflict if a remote switch lacks the required version, datapath type or meters.
 
-    The function checks the switch's version, datapath types and meters. For a newly added switch
-    (`known=False`), it also tests the flows. An existing switch reports flow errors only when the topology is
-    applied.
-
-    Raises Unreachable or ApplyError if querying the switch fails.
+    A newly added switch must also accept the topology's flows in a dry run. Raises Unreachable or ApplyError
+    if the switch cannot be queried.
     """
     version = re.match(r"(\d+)\.(\d+)", there.ovs.version)
     if version is not None and (int(version[1]), int(version[2])) < MIN_OVS_VERSION:

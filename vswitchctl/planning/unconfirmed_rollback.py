@@ -28,10 +28,10 @@ RETRY_INTERVAL = scaled(2.0)
 """A failed rollback is retried after this many seconds."""
 
 OTHER_HOSTS_DELAY = timedelta(seconds=scaled(5.0))
-"""The extra time that a host waits before it rolls back a change made on another host.
+"""The extra time that a host waits before rolling back another host's unconfirmed change.
 
-The delay lets the host that applied an unconfirmed change roll it back first. If the change has disconnected
-that host, another host takes over.
+Normally, the host that made the change rolls it back. The other hosts step in if that host has lost its
+connection.
 """
 
 

@@ -15,12 +15,10 @@ from vswitchctl.model.topology import Topology, Vm
 
 
 def refuse_lost_protection(here: Topology, known: Topology | None, vms: VmFacts) -> None:
-    """Raise Conflict if connecting a VM's NIC would disable a security setting in its libvirt XML.
+    """Raise Conflict if a VM's NIC would lose a security setting from its libvirt XML.
 
-    There is no conflict if the topology offers equivalent protection. Only newly connected NICs are checked,
-    so that an existing NIC cannot block an unrelated change.
-
-    The argument `here` is this host's part of the new topology, and `known` is the stored topology.
+    The topology may replace the setting with equivalent protection. NICs that are already connected are
+    skipped, so that they cannot block unrelated changes.
     """
     unprotected_nics = list(find_unprotected_interfaces(here, vms))
     linked = (
@@ -50,10 +48,9 @@ def vm_protection_warnings(here: Topology, vms: VmFacts) -> Iterator[str]:
 def disconnected_vm_warnings(
     stored: Stored | None, after: Topology | None, refused: Mapping[str, str] | None = None
 ) -> Iterator[str]:
-    """Warn about VMs that joined a network through their libvirt XML and would be disconnected.
+    """Warn if a change would disconnect VMs that are not listed in the topology file.
 
-    `after` is the new topology, or None if the topology is being destroyed. If the new topology rejects a VM,
-    `refused` contains the reason.
+    These VMs joined one of the topology's networks through their libvirt XML.
     """
     # Return early if no VM has joined the topology through its libvirt XML.
     if stored is None or stored.document is None:
@@ -75,10 +72,10 @@ def disconnected_vm_warnings(
 
 
 def lost_limit_warnings(released: Collection[str], vms: VmFacts) -> Iterator[str]:
-    """Warn about VMs that lose their outbound bandwidth limit when detached from Open vSwitch.
+    """Warn about VMs that will have no outbound bandwidth limit after leaving Open vSwitch.
 
-    Open vSwitch deleted libvirt's <outbound> limit when the VM was attached. libvirt does not restore the
-    limit until the VM starts again. The argument `released` lists the TAP devices that will be detached.
+    Attaching a VM to Open vSwitch removes libvirt's own limit, and libvirt restores it only when the VM
+    restarts.
     """
     limited = {vif.device: (key, vif.outbound) for key, vif in vms.vifs.items() if vif.outbound}
     for device in sorted(limited.keys() & set(released)):

@@ -53,12 +53,10 @@ class TopologyWriter:
     ) -> OperationView:
         """Store a topology, and return without waiting for the hosts to configure it.
 
-        If `confirm` is given, the user must confirm the change within that many seconds, or it is rolled
-        back. `expected_generation` is the topology version that the caller expects to replace, or 0 for a new
-        topology.
+        With `confirm=N`, the change is rolled back unless the user confirms it within N seconds.
 
-        Raises Outdated if a different version is stored. Raises Conflict if a device belongs to another
-        topology or to other software.
+        Raises Outdated if the stored version is not `expected_generation` (0 for a new topology). Raises
+        Conflict if a required device is already in use.
         """
         self._planner.check(document)
         before = self._store.read().get(document.topology.name)
@@ -150,12 +148,7 @@ class TopologyWriter:
     ) -> OperationView:
         """Add, replace or remove one node and its links, without waiting for the hosts.
 
-        The method validates and stores only this node. Each host then recompiles the whole topology.
-
-        Pass the 'file:line' of the node's declaration in `source`. Pass `create=True` to fail if the node
-        already exists.
-
-        Raises InvalidTopology, NotFound or Outdated.
+        With `create=True`, the node must not exist yet. Raises InvalidTopology, NotFound or Outdated.
         """
         if document is not None:
             self._planner.check_node(topology, name, document)

@@ -53,8 +53,7 @@ class BackOff:
     def note(self, failures: Set[Owner], tried: Set[Owner], overtaken: Set[Owner]) -> None:
         """Update the retry delay of each node and link after a reconcile pass.
 
-        A failure increases the delay, and a success resets it. The delay is also reset if the failed change
-        has become unnecessary. The argument `overtaken` lists those nodes and links.
+        A failure increases the delay. The delay is reset if the change succeeded or is no longer needed.
         """
         now = time.monotonic()
         # Cancel an overdue retry if its node or link is no longer failing.

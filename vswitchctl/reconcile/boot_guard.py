@@ -21,11 +21,10 @@ from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.time_scale import scaled
 
 SHARED_NIC_TIMEOUT: Final = scaled(300.0)
-"""The maximum number of seconds to wait after a boot for the host to configure a shared NIC.
+"""The seconds to wait after a boot for the host to configure a NIC that is also an uplink.
 
-A shared NIC is a bridge uplink that also carries the host's own traffic. After the timeout, the daemon
-attaches the NIC to the bridge anyway. If the NIC gets an IP address later, the daemon moves the address to
-the host's port on the bridge.
+After the timeout, the daemon adds the NIC to its bridge anyway. IP addresses that appear later are still
+moved to the host's bridge port.
 """
 
 SETTLE_INTERVAL: Final = 2.0
@@ -48,10 +47,10 @@ def configuration_of(use: DeviceUse) -> set[str]:
 
 
 class BootGuard(Watcher):
-    """Keeps the daemon from attaching the host's NICs to bridges too early after a reboot.
+    """Prevents the daemon from adding the host's NICs to bridges too early after a reboot.
 
-    The class records on disk which NICs the host uses. After a reboot, it reports those NICs as in use even
-    before they have their IP addresses back.
+    A NIC without an IP address looks unused. The class therefore remembers on disk which NICs were in use
+    before the reboot.
     """
 
     def __init__(
@@ -64,8 +63,8 @@ class BootGuard(Watcher):
         self._read_uses = read_uses
         self._clock = clock
         shared, released = records.shared.read(), records.take_released()
-        # Do not wait for the host to configure a NIC that is still attached to a bridge.
-        # The host may be waiting for the daemon to create a bridge port for its IP addresses.
+        # Skip NICs that are still in a bridge, to avoid a deadlock with the host's network setup.
+        # The host's network setup may be waiting for the daemon to create a bridge port.
         self._awaited = {nic for nic in records.used.read() if nic in released or nic not in shared}
         self._deadlines = dict.fromkeys(released, clock() + SHARED_NIC_TIMEOUT)
         self._recorded_state: object = None
@@ -83,8 +82,8 @@ class BootGuard(Watcher):
             present, deadline = configuration_of(use), self._deadlines.get(nic)
             if deadline is not None and expected <= present:
                 self._deadlines[nic] = min(deadline, now + SETTLE_INTERVAL)
-            # For a NIC with the setting `shared_with_host`, stop waiting at the deadline.
-            # An unshared NIC has no deadline, because it must not join a bridge if the host needs it.
+            # Wait until the host has configured the NIC, so that the daemon does not take it by mistake.
+            # Only a NIC with the setting `shared_with_host` may join its bridge after a timeout.
             if not expected or (present if deadline is None else now >= deadline):
                 self._awaited.discard(nic)
             else:
@@ -119,10 +118,9 @@ class BootGuard(Watcher):
         records.write(texts)
 
     def _record_used(self, host_devices: Mapping[str, str]) -> None:
-        """Save how the host uses each NIC, for example for an IPv4 address or the default route.
+        """Save to disk how the host uses each NIC, for example for its default route.
 
-        A NIC's IP addresses may have moved to a bridge port. The argument `host_devices` therefore names the
-        device to inspect for each NIC.
+        The argument `host_devices` maps each NIC to the device that currently has the NIC's IP addresses.
         """
         texts = {nic: text for nic, text in self._records.used.read().items() if nic in self._awaited}
         uses = self._read_uses(set(host_devices.values())) if host_devices else {}

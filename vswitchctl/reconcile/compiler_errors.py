@@ -32,10 +32,10 @@ from vswitchctl.reconcile.faulty_topologies import held_ends, with_cookies, with
 LOG = logging.getLogger(__name__)
 
 RETRY_FACTOR: Final = 10
-"""After a compiler error, the daemon waits this multiple of the compile time before retrying.
+"""A failed compilation is retried after a delay of this factor times its duration.
 
-Without the wait, recompiling a large faulty topology would slow down all other topologies. If the user edits
-the topology, the daemon retries immediately.
+The delay keeps a large broken topology from slowing down the others. An edited topology is retried
+immediately.
 """
 
 
@@ -75,8 +75,7 @@ class ContainedCompiler:
     ) -> DesiredState:
         """Compile the desired state of the host. A topology that fails to compile keeps its resources.
 
-        The argument `keep` names a topology that must stay in the compiler's cache, because the user has just
-        previewed it.
+        The argument `keep` protects a recently previewed topology from cache eviction.
         """
         faults = {
             name: fault
@@ -96,13 +95,13 @@ class ContainedCompiler:
             except Exception as error:
                 name, began = self._current
                 culprit = name or self._compiler.find_culprit(facts, partial(self._tunnel_age_key, ovs))
-                if culprit is None and may_retry:  # Retry once if no topology can be blamed.
+                if culprit is None and may_retry:  # Retry once if the faulty topology is unknown.
                     LOG.warning("compiling the underlay failed, so the daemon tries again", exc_info=error)
                     may_retry = False
                     continue
                 if culprit is None or (culprit in faults and not with_underlay):
                     raise
-                # If the same topology fails twice, its tunnels are at fault, so skip the tunnel underlay.
+                # If skipping the faulty topology did not help, compile again without the tunnel underlay.
                 if culprit in faults:
                     with_underlay = False
                     continue
@@ -128,11 +127,7 @@ class ContainedCompiler:
     def _tunnel_age_key(self, ovs: ObservedOvs, tunnels: TunnelEnds) -> tuple[bool, bool]:
         """Return a sort key that separates existing tunnels from new tunnels.
 
-        If the tunnels of two topologies conflict, the order ensures that the error is reported for the new
-        tunnels.
-
-        Tunnels count as existing if the last reconcile pass had them, or if their topology has tunnel ports
-        on this host.
+        If two topologies have conflicting tunnels, the key is used to blame the newer tunnels.
         """
         owners = (port.owner for port in ovs.owned.ports.values() if port.tunnel is not None)
         return tunnels in self._last.ends, any(owner.topology == tunnels.owner.topology for owner in owners)

@@ -25,13 +25,10 @@ from vswitchctl.reconcile.diff import Delta, diff
 
 @dataclass(frozen=True, slots=True)
 class WiringPlan:
-    """The device changes of a reconcile pass, grouped in the order in which they are applied.
+    """The device changes of a reconcile pass, with the fields listed in order of execution.
 
-    Additions and updates (the `*_up` fields) come before removals (the `*_down` fields). However, a port that
-    changes bridges leaves its old bridge first, because port names must be unique.
-
-    The underlay's IP addresses are assigned to a bridge. They are added after the bridge is created, and
-    removed before the bridge is deleted.
+    Additions and updates (`*_up`) come before removals (`*_down`). As an exception, a port leaves its old
+    bridge before it joins a new bridge, because port names must be unique.
     """
 
     netlink_up: list[Change] = field(default_factory=list)
@@ -157,8 +154,7 @@ def recreates_port_device(changes: Iterable[Change], ovs: ObservedOvs) -> bool:
 def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], ObservedNetlink]) -> bool:
     """Check whether adding an uplink NIC to a bridge would disconnect the host.
 
-    Once its NIC is in a bridge, the host needs a veth device for its own traffic. The result is True if
-    vswitchctl failed to create that device, for example because of a name conflict.
+    The host is disconnected if the veth device that should link it to the bridge could not be created.
     """
     return any(
         change.key.name in (device, host_port_peer(device)) and read().devices.get(spec.port) != spec.owner
@@ -169,8 +165,8 @@ def disconnects_host(change: Change, desired: NetlinkState, read: Callable[[], O
 def lost_uplinks(netlink: ObservedNetlink, ovs: ObservedOvs) -> list[Change]:
     """Return the changes that detach the host's own NICs from their bridges after a reboot.
 
-    While its NIC is in a bridge, the host connects to that bridge through a veth pair. After a reboot, the
-    veth pair is gone but the NIC is still in the bridge. Detaching the NIC brings the host back online.
+    A reboot deletes the veth pair that links the host to a bridge. Detaching the NIC lets the host use it
+    directly again.
     """
     ports = ovs.owned.ports
     return [

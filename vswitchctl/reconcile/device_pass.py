@@ -68,10 +68,10 @@ def beside(work: Callable[[], object] | None) -> Iterator[None]:
 
 
 def overtaken(attempted: Iterable[Change], after: Iterable[Change]) -> set[Owner]:
-    """Return the nodes and links whose required changes were replaced during the reconcile pass.
+    """Return the nodes and links that now need a different change than the one just attempted.
 
-    For example, a TAP device disappears while the daemon is attaching it. The task is now to clean up, not to
-    attach. The new task can run immediately, without a retry delay.
+    For example, a TAP device may vanish while it is being attached, so that its port must be removed instead.
+    The new change needs no retry delay.
     """
     tried_keys = {_change_key(change) for change in attempted}
     tried = {owner for _, _, _, owner, _ in tried_keys}
@@ -100,7 +100,7 @@ class DevicePass:
         The argument `flows` lets this object install flows early, while new ports are still being created.
         """
         self.overtaken = set[Owner]()
-        """The nodes and links that skip the retry delay, because their last attempted change is obsolete."""
+        """The nodes and links to retry immediately, because they now need a different change."""
         self._state = state
         self._flows = flows
         self._backoff = backoff
@@ -130,8 +130,8 @@ class DevicePass:
     def add(self) -> None:
         """Create and update devices and ports, and wait for the OpenFlow port numbers.
 
-        To save time, the daemon works in parallel with Open vSwitch. It creates the kernel devices while Open
-        vSwitch creates the bridges, and verifies the devices while Open vSwitch opens the ports.
+        To save time, the daemon sets up kernel devices while Open vSwitch is still creating bridges and
+        ports.
         """
         plan, ovs, netlink = self._initial_plan, self._state.ovs, self._state.netlink
         bridges = [change for change in plan.ovs_up if change.kind is Kind.BRIDGE]
@@ -178,11 +178,10 @@ class DevicePass:
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))
 
     def _count_as_gone(self, ports: Collection[PortKey]) -> None:
-        """Treat the given ports as missing at the start of this reconcile pass.
+        """Record the given ports as missing at the start of this reconcile pass.
 
-        The daemon generates port events by comparing the port numbers before and after a pass. A recreated
-        port keeps its number, so the comparison alone would miss it. The comparison can also miss a port that
-        disappears just as the pass starts.
+        Port events come from comparing the port numbers before and after a pass. Without this call, a port
+        that is recreated with the same number would cause no event.
         """
         pass_changes = self._flows.pass_changes
         if pass_changes.found is not None:
@@ -202,8 +201,8 @@ class DevicePass:
     def _is_unbridged_tap(self, change: Change) -> bool:
         """Check whether a change affects a TAP device and involves no Linux bridge.
 
-        These changes can wait until the Open vSwitch ports are added. Applying both in one step saves time,
-        because ovs-vswitchd rescans all ports after every device change.
+        The caller batches these changes with the creation of ports, because every device change makes
+        ovs-vswitchd rescan all ports.
         """
         return change.kind is Kind.TAP and not (
             self.netlink.taps.get(change.key) or change.desired.master or change.desired.former
@@ -234,8 +233,7 @@ class DevicePass:
     def _install_port_flows_early(self, ofports: Mapping[PortKey, int]) -> None:
         """Install the flows for new ports while Open vSwitch is still opening the ports.
 
-        The argument `ofports` holds the port numbers that the daemon requested. Only bridges that allow a
-        fast incremental update are handled here.
+        Bridges that need a full flow update are skipped.
         """
         settled = self._flows.replica.settled
         numbers = {key: number for key, number in ofports.items() if settled(key.bridge) is not None}
@@ -258,8 +256,7 @@ class DevicePass:
     def remove(self) -> None:
         """Delete the obsolete ports and bridges, and then the obsolete links and namespaces."""
         faults, ovs = self.desired.faults, self._state.ovs
-        # After a compiler error, recompute the removals so that the faulty topology keeps its devices.
-        # The initial plan may predate the error, because topologies are recompiled during a pass.
+        # If a topology has failed to compile, plan the removals again so that it keeps its devices.
         plan = self._compare() if faults else self._initial_plan
         if self._state.services is not None:
             namespaces = self.desired.netlink.namespaces.items() if faults else ()
@@ -273,7 +270,7 @@ class DevicePass:
             for change in plan.netlink_down
         )
         if is_held and returns_devices:
-            # Wait until Open vSwitch releases the devices, or they cannot rejoin a Linux bridge.
+            # A device can rejoin a Linux bridge only after Open vSwitch has released it, so wait.
             self._await_removals()
         self._apply("links and namespaces to remove", self._state.netlink.apply, plan.netlink_down)
         if is_held and not returns_devices:
@@ -345,7 +342,7 @@ class DevicePass:
         new_failures = {**self._failures, **self._flows.failures, **faults}
         failures |= new_failures
         self.overtaken = overtaken(self._attempted, remaining) - new_failures.keys()
-        # Mark all topologies as attempted, to clear the retry delay of any that now compile.
+        # Include every topology, so that its retry delay is reset once it compiles again.
         tried = self._tried | {whole_topology(name) for name in last}
         self._backoff.note(failures.keys(), tried, self.overtaken)
         bonds = ((ports[key].owner, bond.fault) for key, bond in self.ovs.bonds.items() if key in ports)

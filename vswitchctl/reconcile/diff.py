@@ -52,8 +52,8 @@ def diff_flows(
 ) -> Delta[FlowKey, FlowValue]:
     """Compare the desired and the observed flows of a bridge.
 
-    If the bridge is known to match an earlier desired flow table, pass that table in `settled`. The function
-    then compares only the parts that have changed.
+    The optional argument `settled` is a flow table that the bridge is known to match. It allows a faster,
+    incremental comparison.
     """
     if settled is None or desired is None:
         return diff({} if desired is None else desired.whole, observed)

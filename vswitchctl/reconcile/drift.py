@@ -1,8 +1,6 @@
 """Detect drift: changes that other programs make to vswitchctl's devices, flows and meters.
 
-A resource has drifted if it was correct after the previous reconcile pass and is wrong now, although its
-desired state is the same. Differences caused by an edited topology or a new port number are not drift.
-Neither is a resource that could not be created yet.
+A resource has drifted if it used to be correct and is now wrong, although its desired state has not changed.
 """
 
 from __future__ import annotations
@@ -27,11 +25,7 @@ MAX_LISTED_RESOURCES = 5
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """The changes that other programs made to one topology object, such as a node or a link.
-
-    `what` contains one description for each affected resource. `bridges` names the bridges whose flows or
-    meters were changed.
-    """
+    """The changes that other programs made to the devices, flows and meters of one topology object."""
 
     owner: Owner
     what: tuple[str, ...]

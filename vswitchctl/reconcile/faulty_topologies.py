@@ -1,9 +1,7 @@
-"""Preserve a topology's devices on the host while the topology fails to compile.
+"""Leave a topology's existing devices unchanged while the topology fails to compile.
 
-The daemon treats the existing devices as the desired devices, so it does not change them.
-
-The daemon does not fall back to the last compiled device list, for two reasons. A TAP device in that list may
-now belong to another VM, and the list is lost when the daemon restarts.
+Falling back to the last successful compilation would be unsafe, because its TAP devices may now belong to
+other VMs. That result is also lost when the daemon restarts.
 """
 
 from __future__ import annotations
@@ -62,9 +60,8 @@ def with_held(
 ) -> DesiredState:
     """Keep the resources of topologies that fail to compile, by adding them to the desired state.
 
-    The callback `is_held` decides which existing resources to keep. Their flows and meters are copied from
-    the previous desired state (`last`), so the daemon can still repair them. After a daemon restart, that
-    state is unknown, and the daemon leaves the installed flows alone.
+    Flows and meters are copied from the previous desired state, so that they can still be repaired. If there
+    is no previous state, the installed flows are left unchanged.
     """
     devices = _with_observed(desired.netlink, netlink.owned, is_held)
     switch = _with_observed(desired.ovs, OvsState(ovs.owned.bridges), is_held)

@@ -38,11 +38,10 @@ BRIDGE_CREATION_TIMEOUT = scaled(10.0)
 
 @contextmanager
 def probe_bridge(ovs: Ovs, datapath: str, topology: str) -> Iterator[str]:
-    """Create a temporary bridge for testing flows on a datapath that has no vswitchctl bridge.
+    """Create a temporary bridge for testing which flows a datapath supports.
 
-    The bridge forwards nothing. The bridge is marked as owned by `topology`, so the next reconcile pass
-    deletes it after a crash. The caller must hold the loop's lock. Raises Unreachable if the bridge cannot be
-    created.
+    The caller must hold the reconcile loop's lock. If the daemon crashes, it deletes the bridge after
+    restarting. Raises Unreachable if the bridge cannot be created.
     """
     name = device_name("", "probe", datapath)
     spec = OvsBridgeSpec(Owner(topology, f"nodes/{name}"), datapath)
@@ -92,8 +91,7 @@ FlowTester = Callable[[FlowTable], Mapping[FlowKey, str]]
 class NewFlows(NamedTuple):
     """The new flows of one bridge, which are tested before they are installed.
 
-    The field `there` says whether the bridge already exists on the right datapath. The field `target` holds
-    all desired flows of the bridge, both old and new.
+    The flag `there` is true if the bridge already exists with the required datapath type.
     """
 
     bridge: str
@@ -143,10 +141,8 @@ def check_flows_supported(
 ) -> None:
     """Raise Conflict if Open vSwitch on this host would reject a proposed topology's new flows.
 
-    The caller must pause the reconcile loop, and pass a desired state that includes the proposed topology.
-
-    Only changed flows are tested, so that an existing error does not block the fix for another error. The
-    test is skipped if the switch is unreachable, because the flows can still be installed later.
+    The caller must pause the reconcile loop first. Unchanged flows are skipped, so that old errors cannot
+    block a change. An unreachable switch is not an error, because the flows can be installed later.
     """
     last_flows = loop.snapshot().last_pass.desired.flows
     with suppress(RetryableError), closing(FlowDryRun(loop, candidate, desired, ovs)) as rehearsal:
@@ -199,11 +195,8 @@ def _new_or_changed_flows(was: Mapping[FlowKey, FlowValue], now: Mapping[FlowKey
 class FlowDryRun:
     """Tests whether Open vSwitch accepts flows, without installing them.
 
-    Once a datapath has accepted a flow, similar flows are not tested again.
-
-    If a datapath has no usable bridge, the test runs on a temporary bridge. Call `close()` to delete that
-    bridge. Its results are cached for PLAN_CACHE_TIMEOUT seconds, so that `vswitchctl apply` can reuse the
-    results of `vswitchctl plan`.
+    Results are cached, so similar flows are tested only once. The tests may create temporary bridges. Call
+    `close()` to delete them.
     """
 
     def __init__(self, loop: LoopHandle, stored: Stored, desired: DesiredState, ovs: ObservedOvs) -> None:

@@ -66,10 +66,9 @@ class FlowPass:
         self._flushing = Lock()
         self._unreachable_bridges: set[str] = set()
         self._previous_flows: dict[str, tuple[PartedTable, ObservedFlows]] = {}
-        """The (desired, observed) flows of each bridge after its last successful update.
+        """The (desired, observed) flows of each bridge, used as the baseline for incremental updates.
 
-        The next update uses them as a baseline, and sends only the differences. A failed update invalidates
-        the baseline. So does rereading the bridge, because other programs may have changed its flows.
+        A baseline becomes invalid if an update fails or if the flows are read from the switch again.
         """
 
     def fill(self, desired: DesiredState, new: Collection[str], existing: Collection[str]) -> None:
@@ -90,8 +89,8 @@ class FlowPass:
     ) -> None:
         """Update the meters and flows of bridges early, while Open vSwitch is still opening new ports.
 
-        Pass all of vswitchctl's bridges in `existing`, so that their conntrack zones are not reused by
-        mistake.
+        The argument `existing` must list all managed bridges, so that the method can tell which conntrack
+        zones are in use.
         """
         self._plan(desired, {*existing, *bridges})
         for bridge in bridges:
@@ -137,7 +136,7 @@ class FlowPass:
     def _keep_held_zones_closed(self) -> None:
         """Prevent the reuse of conntrack zones that are still used by a topology that does not compile."""
         for held in self._held():
-            # Skip an unreachable bridge, because `_old_users()` already blocks zone reuse in that case.
+            # Skip unreachable bridges, because no conntrack zone is reused while a bridge is unreachable.
             if held in self._unreachable_bridges:
                 continue
             used = {zone for zone, _ in zone_uses(self.replica.flows(held).owned)}
@@ -236,8 +235,7 @@ class FlowPass:
     ) -> None:
         """Install a bridge's desired flows in one OpenFlow bundle, and verify the result.
 
-        Pass the currently installed flows in the argument `there`. Pass `whole=True` for a full update
-        instead of an incremental update.
+        Only the differences from the installed flows (`there`) are sent.
         """
         conflicts = desired.keys() & foreign.keys()
         for key in conflicts:
@@ -301,8 +299,8 @@ class FlowPass:
     def _bind_packet_in_meters(self, bridge: str) -> None:
         """Reinstall the flows that send packets to the controller, so that they use newly added meters.
 
-        Open vSwitch looks up the meter of a controller action only when the flow is added, and keeps the flow
-        when the meter is deleted (ofproto_fix_controller_action in ofproto/ofproto.c).
+        Open vSwitch binds a controller action to its meter only when the flow is added
+        (ofproto_fix_controller_action in ofproto/ofproto.c).
         """
         flows = {key: value for key, value in self.replica.flows(bridge).owned.items() if key[0] == PUNT.id}
         if flows:
@@ -344,8 +342,7 @@ class FlowPass:
     def _prepare_unused_zones(self, bridge: str, given: Collection[ZoneUse]) -> bool:
         """Try to flush the conntrack zones that a bridge is about to use. Return True on success.
 
-        Nothing is flushed if old flows might still use a zone. That risk exists if the zone belonged to
-        another interface, or if some bridges have not been read yet.
+        Nothing is flushed if the flows of another interface might still use one of the zones.
         """
         with self._flushing:
             uses = self._zones.not_flushed(given)

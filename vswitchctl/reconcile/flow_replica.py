@@ -84,8 +84,7 @@ class FlowReplica:
     def _read_now(self, bridge: str) -> ObservedFlows:
         """Read the flows of a bridge from the switch.
 
-        The OpenFlow session is established first, so every change either appears in the result or marks the
-        cache as outdated.
+        The method connects before it reads, so that it misses no notification of a concurrent flow change.
         """
         self._openflow.reach(bridge)
         with self._lock:
@@ -93,13 +92,10 @@ class FlowReplica:
         return self._openflow.read(bridge)
 
     def read_back(self, bridge: str, keys: Iterable[FlowKey], values: Iterable[FlowValue]) -> FlowTable:
-        """Read flows back from the switch after an update, cache them, and return them.
+        """Read the changed flows back from the switch after an update, and cache them.
 
-        After a small update, the method queries only the cookies of the changed flows. After a large update,
-        it reads all of vswitchctl's flows on the bridge.
-
-        The argument `values` must include both the old and the new version of each changed flow. Raises
-        Unreachable.
+        Flows are looked up by cookie, so `values` must include both the old and the new flows. After a large
+        update, the whole bridge is read instead. Raises Unreachable.
         """
         observed = self._flows.get(bridge)
         cookies = None if observed is None else _collect_cookies(map(cookie, values))
@@ -122,7 +118,7 @@ class FlowReplica:
         To save memory, the cached flows are replaced with references to the identical desired flows.
         """
         observed, whole = self._flows[bridge], desired.whole
-        # Use the first key to tell whether the cached and desired flows are already the same objects.
+        # If both flow tables start with the same key object, assume that they already share memory.
         is_shared = next(iter(observed.owned), None) is next(iter(whole), None)
         if not is_shared:
             self._flows[bridge] = replace(observed, owned=dict(whole))

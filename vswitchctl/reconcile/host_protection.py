@@ -47,11 +47,10 @@ def foreign_devices(
 
 
 def untagged_lan_uplinks(intent: Intent, desired: DesiredState) -> dict[str, Owner]:
-    """Return the uplinks that could leak untagged virtual network traffic into the host's IP stack.
+    """Return the uplinks that could leak untagged VM traffic into the host's IP stack.
 
-    The leak occurs only on the userspace datapath. VLAN-tagged frames are safe, because Linux drops frames
-    for unknown VLANs. Uplinks with the setting `shared_with_host` are omitted, because the host is meant to
-    receive their traffic.
+    Only the userspace datapath has this problem. Tagged traffic is safe, because Linux drops frames for
+    unknown VLANs. Uplinks that are deliberately shared with the host are omitted.
     """
     devices: dict[str, Owner] = {}
     for key, (topology, *ends) in desired.lan_uplinks.items():

@@ -67,8 +67,8 @@ def with_underlays(
 ) -> ObservedNetlink:
     """Add the tunnel underlay's current IP addresses and routes to the observed kernel state.
 
-    The argument `routes` holds the tunnel routes of each bridge. The argument `last` is the previous underlay
-    configuration. It shows which topology owns a NIC's addresses, which the kernel does not record.
+    The kernel does not record which topology owns an address, so the owner is taken from the previous
+    configuration (`last`).
     """
     devices = {key.bridge: key.name for key, port in ovs.owned.ports.items() if carries_tunnels(port.owner)}
     underlays = {}
@@ -136,8 +136,7 @@ PLAN_CACHE_TIMEOUT: Final = 60.0
 class HostUses:
     """Tracks whether the host itself uses its uplink NICs, for example for IP addresses or routes.
 
-    The attribute `known` holds the latest result. An unchanged result remains the same Python object, because
-    caches compare it by identity.
+    The result object is replaced only if its value changes, because caches compare it by identity.
     """
 
     def __init__(self, read: Callable[[Collection[str]], Mapping[str, DeviceUse]]) -> None:
@@ -174,10 +173,9 @@ class StatusInputs(NamedTuple):
 
 
 EntityStatus = tuple[Mapping[Owner, str], Mapping[Owner, Remark]]
-"""A feature's status report, as two mappings keyed by topology object (such as a node).
+"""A feature's status messages for topology objects, as a pair (blocking, informational).
 
-The first mapping holds the reason why an object is not ready. `vswitchctl apply` waits until these objects
-are ready. The second mapping holds other status notes, for which the command does not wait.
+A blocking message says why an object is not ready, and makes `vswitchctl apply` wait.
 """
 
 StatusReporter = Callable[[StatusInputs], EntityStatus]
@@ -206,8 +204,8 @@ class HostState:
     ) -> None:
         """Set up the drivers and caches for one host.
 
-        The host's name determines which part of each topology runs here. A single-host setup needs neither a
-        name nor `tunnel_routes`. Pass `services=None` to run without DHCP.
+        The host name and `tunnel_routes` are needed only in a cluster. Pass `services=None` to run without
+        DHCP.
         """
         self.host = host
         self.netlink = netlink
@@ -310,10 +308,10 @@ class HostState:
         return desired
 
     def compile_ahead(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> DesiredState:
-        """Compile the desired state without checking again which NICs the host itself uses.
+        """Compile the desired state, using the cached list of NICs that the host itself uses.
 
-        Use this method while Open vSwitch is creating ports. At that time, a partly attached uplink already
-        has a master device, so it would wrongly appear to be in use by the host.
+        Use this method while Open vSwitch is creating ports. A fresh check would mistake a half-attached
+        uplink for a NIC that the host uses.
         """
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
@@ -341,10 +339,10 @@ class HostState:
             self.uplink_devices.take(_uplink_devices(netlink, ovs))
 
     def release_uplinks(self) -> None:
-        """Restore the host's connectivity after a reboot by detaching its own NICs from the bridges.
+        """Detach the host's own NICs from their bridges, to bring the host online after a reboot.
 
-        This breaks a deadlock. The bridges carry no host traffic until the daemon has read the topology
-        database, but the daemon may need the network to reach that database. Raises Unreachable.
+        The daemon cannot set up the bridges until it has read the topology database, which may require a
+        working network. Raises Unreachable.
         """
         netlink, ovs = self.netlink.read(), self.ovs.read()
         self.set_uplinks_up(netlink, ovs)

@@ -1,8 +1,7 @@
-"""Run the reconcile loop, which applies all changes to the host, one pass at a time.
+"""Run the reconcile loop, which applies all changes to the host.
 
-The loop is level-triggered: event handlers do no I/O and only request a pass. Each pass reads the host's
-state (from caches if reading is expensive), compiles the topologies and applies the differences. A failed
-change is reported in the status and retried.
+Each pass of the loop reads the host's state, compares it with the topologies and corrects the differences.
+Failed changes are reported and retried. Event handlers do no I/O and only request a new pass.
 """
 
 from __future__ import annotations
@@ -54,10 +53,10 @@ class DeadTunnels:
         """The earliest monotonic time at which a new tunnel's startup timeout expires, or None."""
 
     def __call__(self, down: Mapping[PortKey, bool], now: float) -> frozenset[PortKey]:
-        """Return the tunnels that count as failed at the given monotonic time.
+        """Return the tunnels that have gone down, or that did not come up within the startup timeout.
 
-        The keys of `down` are the tunnels that are currently down. A value is True if that tunnel was up
-        earlier. Restarting ovs-vswitchd does not clear a tunnel's failure.
+        For each tunnel that is down, the argument `down` says whether it was up before. Restarting
+        ovs-vswitchd does not clear a failure.
         """
         self._since = {key: -inf if worked else self._since.get(key, now) for key, worked in down.items()}
         self.next_due = min(
@@ -328,7 +327,7 @@ class Loop:
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
-            # Still repair the host's packet filters, which needs neither a database nor Open vSwitch.
+            # Repair the host's packet filters even if the database or Open vSwitch is unavailable.
             with suppress(RetryableError):
                 self.state.protection.repair()
             done, pass_changes = replace(self._pass, stale=str(error), changes=0), PassChanges()

@@ -120,11 +120,9 @@ class PassStep:
 
 @dataclass(frozen=True, slots=True)
 class Pass:
-    """The result of one reconcile pass on a host.
+    """The result of one reconcile pass, with the state read from Open vSwitch, Linux and libvirt.
 
-    If the host's state could not be read, the field `stale` holds the error message. The field `changes` is
-    the number of attempted changes. The fields `ovs`, `netlink` and `domains` hold the last state read from
-    Open vSwitch, the kernel and libvirt, if any.
+    If the state could not be read, the field `stale` holds the error message.
     """
 
     number: int = 0

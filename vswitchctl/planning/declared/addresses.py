@@ -60,8 +60,7 @@ def address_changes(old: Topology, new: Topology) -> Iterator[AddressChange]:
     """
     if old.nodes is new.nodes:
         return
-    # Match NICs by MAC address, because a VM gets a new node name if it is added to the topology file.
-    # A VM also gets a new node name if it is removed from the topology file.
+    # Match NICs by MAC address, because a VM's name depends on whether the topology file lists it.
     renamed_nics = {
         (node.tenant, mac): interface
         for name, node in old.nodes.items()

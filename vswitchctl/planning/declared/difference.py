@@ -1,7 +1,6 @@
-"""Compare two topology documents object by object.
+"""Compare two versions of a topology file, object by object.
 
-The comparison iterates over the fields of the topology model. Fields without special handling are compared as
-plain values, so a new key of the topology file appears in plans without any change to this module.
+The comparison walks through all fields of the data model, so new settings are covered automatically.
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ def pair_ordered(old: Sequence[BaseModel], new: Sequence[BaseModel]) -> Iterator
             if distances and min(distances) <= MAX_EDITED_KEYS:
                 position = distances.index(min(distances))
                 edited[candidates[position]] = old_index
-                del candidates[: position + 1]  # Drop the earlier candidates to preserve the rule order.
+                del candidates[: position + 1]  # Keep the rules in order: never pair with an earlier rule.
             else:
                 yield old_index, None
         for index in new_indexes:

@@ -24,10 +24,9 @@ from vswitchctl.topology.queries.traffic_classes import Traffic
 
 MAX_NODES: Final = 200
 MAX_RULE_ITEMS: Final = 400
-"""The maximum ACL size for which a plan summarizes the newly allowed and blocked traffic.
+"""A plan omits its traffic summary if the ACLs have more than this many rules and ports.
 
-The size is the number of rules plus the number of ports in the rules. The time to compute the summary grows
-quadratically with the size.
+The limit is needed because computing the summary takes quadratic time.
 """
 
 MAX_OTHER_ITEMS: Final = 2_000
@@ -37,11 +36,7 @@ The counted items include links, networks, addresses, group members, routes and 
 """
 
 MAX_VERDICTS: Final = 20_000
-"""The maximum number of reachability checks for summarizing how a change affects traffic.
-
-Above this limit, the plan omits the summary. Each check tests one kind of traffic between two groups of
-equivalent endpoints.
-"""
+"""A plan omits its traffic summary if it would need more than this many reachability checks."""
 
 OUTSIDE: Final = "outside"
 
@@ -134,10 +129,9 @@ def _nat_changes(old: Topology, new: Topology, kinds: Sequence[Traffic]) -> Iter
 
 
 def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath, set[Traffic]]:
-    """Return the kinds of traffic that the ACLs allow through NAT, for each NAT path.
+    """Return the kinds of traffic that the ACLs allow on each path through NAT.
 
-    Evaluating an ACL requires the address of an external peer. The function uses the router's next hop as
-    that peer.
+    The ACLs are evaluated as if the external peer were the router's next hop.
     """
     paths = defaultdict[_NatPath, set[Traffic]](set)
     if not any(router.outside for router in topology.routers.values()):
@@ -146,8 +140,8 @@ def _nat_paths(topology: Topology, kinds: Collection[Traffic]) -> dict[_NatPath,
         if way.service:
             paths[True, way.end, way.address, way.service].add(way.traffic)
     rulings = Rulings(topology)
-    # Remove the ACLs to find all NAT paths, and then test each path against the ACLs.
-    # `find_nat_paths` tries only a few ports, and would omit a path if an ACL blocked those ports.
+    # Search for NAT paths with the ACLs removed, and apply the ACLs afterwards.
+    # `find_nat_paths` tests only a few TCP or UDP ports, so an ACL could make it miss a path.
     for way in find_nat_paths(topology.model_copy(update={"acls": {}})):
         interface = topology.interface(way.end)
         if interface is not None and not way.service:

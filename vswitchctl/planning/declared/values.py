@@ -61,7 +61,7 @@ def normalize_value(value: Any, key: str = "") -> Hashable:
 def _normalize_list(items: tuple[Any, ...], key: str) -> Hashable:
     if key in UNORDERED_KEYS:
         return frozenset(Counter(normalize_value(item, key) for item in items).items())
-    if key == "ip":  # Keep the order per IP version, as the first address is used for sending.
+    if key == "ip":  # Order matters, because the first IPv4 or IPv6 address is the source address.
         return tuple(sorted(items, key=lambda address: ":" in address))
     return tuple(map(normalize_value, items))
 
