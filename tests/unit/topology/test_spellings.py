@@ -68,7 +68,7 @@ SAME: list[tuple[dict[str, str], dict[str, str]]] = [
         for rate in ("100 Mbit/s", "100Mbit/s", "100M", "100 mbits", "0.1 Gbit/sec")[:4]
     ),
     ({"max_rate": "1G"}, {"max_rate": "1gbit"}),
-    ({"max_rate": "4.1mbit"}, {"max_rate": "4100kbit"}),
+    ({"max_rate": "4.1mbit", "burst": "1mbit"}, {"max_rate": "4100kbit", "burst": "1mbit"}),
     ({"burst": "125 Kbytes"}, {"burst": "125kbyte"}),
     ({"max_rate": "100\u00a0Mbit/s"}, {}),
     ({"mac": "5254.00aa.0001"}, {}),
