@@ -23,8 +23,8 @@ PING = "busybox ping -i 0.01"
 
 At this interval, the ping of iputils waits in a busy loop that yields the CPU. An overdue packet then leaves
 just when the daemon sleeps in the kernel to attach a qdisc. Linux drops a device's outgoing packets during
-that sleep (qdisc_graft in net/sched/sch_api.c). The sleep usually takes less than 0.1 ms, but can take a few
-milliseconds, so an evenly spaced packet can still be lost and fail this test.
+that sleep (qdisc_graft in net/sched/sch_api.c). The daemon keeps the sleep to about 0.2 ms, so an evenly
+spaced packet is rarely lost. Such a loss still fails this test.
 """
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
@@ -19,6 +19,7 @@ from vswitchctl.drivers.netlink.link_state import UplinkDevices
 from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.processes.tunnel_routes import TunnelRoutes
 from vswitchctl.drivers.processes.unixctl import Unixctl
+from vswitchctl.errors import ApplyError
 from vswitchctl.pipeline.app import App
 from vswitchctl.reconcile.boot_guard import BootGuard
 from vswitchctl.reconcile.host_state import HostState, HostUses, StatusReporter
@@ -86,6 +87,8 @@ def create_loop(
     settings = switch.place.settings
     netlink = NetlinkDriver(on_change=notifier.notify)
     stack.callback(netlink.close)
+    with suppress(ApplyError):  # The first reconcile pass tries again, and reports the error.
+        netlink.add_missing_qdiscs()
     domains = LibvirtDriver(settings.libvirts, on_change=notifier.notify, on_leaving=notifier.notify_workers)
     stack.callback(domains.close)
     remote = RemoteSwitches(

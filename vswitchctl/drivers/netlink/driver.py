@@ -174,6 +174,16 @@ class NetlinkDriver:
                 self._invalidate_changed(changes, work.touched)
             return [*postponed, *work.failures()]
 
+    def add_missing_qdiscs(self) -> None:
+        """Prepare unprotected devices for their tc ingress filters. Raises ApplyError.
+
+        Adding a qdisc interrupts the device's traffic, and busy threads prolong the interruption. Call this
+        method before the daemon's other threads have work to do.
+        """
+        with self._lock:
+            self.read()
+            self._filters.add_missing_qdiscs(self._host.contents[ROOT])
+
     def repair_filters(self, foreign: ForeignDevices) -> Repair:
         """Repair the tc ingress filters that keep VM traffic away from the host's IP stack.
 
