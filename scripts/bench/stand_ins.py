@@ -42,6 +42,9 @@ class NetlinkStandIn(NoKernel):
     def close(self) -> None:
         """Nothing is open."""
 
+    def add_missing_qdiscs(self) -> None:
+        """Do nothing, because the simulated devices need no qdiscs."""
+
     def read(self) -> ObservedNetlink:
         return self._devices.netlink
 
