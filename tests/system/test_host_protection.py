@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 import subprocess
 
 import pytest
@@ -48,19 +49,21 @@ def test_no_frame_reaches_the_host_with_or_without_the_daemon(stack, tmp_path):
     assert not [finding for finding in stack.json("doctor") if finding["check"] == "tc"]
 
 
+@pytest.mark.alone
 def test_an_upgrade_adds_the_filters_while_traffic_continues(stack, tmp_path):
     apply_topology(stack, tmp_path)
     devices = filtered_devices()
     stack.kill_daemon()
     delete_filters()
-    argv = ["ip", "netns", "exec", "red1", "ping", "-n", "-i", "0.01", "-w", "120", "10.1.0.2"]
+    # The ping of iputils would occupy a CPU. See PING in tests/multihost/test_rolling_upgrade.py.
+    argv = ["ip", "netns", "exec", "red1", "busybox", "ping", "-i", "0.01", "-w", "120", "10.1.0.2"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as ping:
         stack.cli("up")
         until(lambda: filtered_devices() == devices and stack.in_sync("guarded"), "the filters are in place")
         assert reaching_the_host() == set()
-        ping.terminate()
-        replies = sorted(map(int, re.findall(r"icmp_seq=(\d+) ttl", ping.stdout.read())))
-    assert replies and replies == list(range(1, len(replies) + 1))
+        ping.send_signal(signal.SIGINT)
+        replies = sorted(map(int, re.findall(r" seq=(\d+) ttl", ping.stdout.read())))
+    assert replies and replies == list(range(len(replies)))
 
 
 def test_a_new_device_is_protected_before_its_first_frame(stack, tmp_path):
