@@ -35,8 +35,6 @@ SIDES = {"in": ("to-lport", "outport"), "out": ("from-lport", "inport")}
 
 SECONDS = 300
 STOP_SECONDS = 10
-DAEMONS = len(SCHEMAS) + 3
-"""Databases, ovs-vswitchd, ovn-northd, and ovn-controller, which starts last."""
 PER_CALL = 500
 """Commands in one call of ovn-nbctl or ovs-vsctl: what execve(2) takes in arguments is bounded."""
 
@@ -89,20 +87,36 @@ class Ovn:
         return self.run("ovn-nbctl", *(["--wait=hv"] if wait else []), *_joined(commands))
 
     def start(self) -> None:
+        """Start all parts of OVN for a single host."""
+        self.start_central()
+        self.start_host(self, "bench", "127.0.0.1")
+
+    def start_central(self) -> None:
+        """Start the northbound database, the southbound database and ovn-northd."""
+        self._start_database("nb")
+        self._start_database("sb")
+        self._daemon("ovn-northd")
+
+    def _start_database(self, name: str) -> None:
         self.run("mkdir", "-p", str(self._directory))
-        for name, schema in SCHEMAS.items():
-            file = f"{self._directory}/{name}.db"
-            self.run("ovsdb-tool", "create", file, schema)
-            socket = f"--remote=punix:{self._directory}/{SOCKETS[name]}"
-            self._daemon("ovsdb-server", f"--unixctl={self._directory}/{name}.ctl", socket, file)
+        file, socket = f"{self._directory}/{name}.db", f"unix:{self._directory}/{SOCKETS[name]}"
+        self.run("ovsdb-tool", "create", file, SCHEMAS[name])
+        self._daemon("ovsdb-server", f"--unixctl={self._directory}/{name}.ctl", f"--remote=p{socket}", file)
+        database = self.run("ovsdb-tool", "db-name", file).strip()
+        self.run("ovsdb-client", "wait", socket, database, "connected")
+
+    def start_host(self, central: Ovn, name: str, address: str) -> None:
+        """Start Open vSwitch and ovn-controller, and connect them to the databases of `central`."""
+        self.environment["OVN_NB_DB"] = f"unix:{central._directory}/{SOCKETS['nb']}"
+        self._start_database("conf")
         self.run("ovs-vsctl", "--no-wait", "--retry", "init")
         self._daemon("ovs-vswitchd", *(["--enable-dummy=override"] if self._dummy else []))
         datapath = "dummy" if self._dummy else "netdev"
         here = {
-            "system-id": "bench",
-            "ovn-remote": f"unix:{self._directory}/{SOCKETS['sb']}",
+            "system-id": name,
+            "ovn-remote": f"unix:{central._directory}/{SOCKETS['sb']}",
             "ovn-encap-type": "geneve",
-            "ovn-encap-ip": "127.0.0.1",
+            "ovn-encap-ip": address,
             "ovn-bridge-datapath-type": datapath,
         }
         settings = [f"external_ids:{key}={json.dumps(value)}" for key, value in here.items()]
@@ -111,7 +125,6 @@ class Ovn:
             ("add-br", BRIDGE),
             ("set", "Bridge", BRIDGE, "fail_mode=secure", f"datapath_type={datapath}"),
         )
-        self._daemon("ovn-northd")
         self._start_controller()
 
     def _start_controller(self) -> None:
@@ -140,7 +153,7 @@ class Ovn:
         self._daemons.append(subprocess.Popen(argv, env=self.environment))
 
     def stop(self) -> None:
-        if len(self._daemons) == DAEMONS:
+        if self._daemons and "ovn-controller" in cast("list[str]", self._daemons[-1].args):
             self._stop_controller()
         for daemon in reversed(self._daemons):
             _end(daemon)

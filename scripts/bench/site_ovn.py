@@ -1,0 +1,166 @@
+"""Run the site of `site_topology.py` in OVN, with one ovn-controller and one Open vSwitch for each host.
+
+Each host is a network namespace with the userspace datapath. OVN's databases are single servers on Unix
+sockets, so OVN pays for neither Raft nor TLS. The commands are described in ovn-nbctl(8).
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
+from itertools import chain
+from pathlib import Path
+
+import site_topology as site
+from ovn import BRIDGE, Ovn
+from site_topology import Endpoint
+
+Command = Sequence[str]
+
+MAX_PORTS_PER_CALL = 200
+
+
+class OvnSite:
+    """A running OVN site. Closing `stack` stops its processes and deletes its namespaces."""
+
+    def __init__(self, stack: ExitStack, directory: Path, hosts: int, vms: int) -> None:
+        self._stack = stack
+        self._central = Ovn(directory / "central")
+        stack.callback(self._central.stop)
+        self._central.start_central()
+        self._hosts = {number: self._start_host(directory, number) for number in range(1, hosts + 1)}
+        self._central.nbctl(*_switch("wan", site.WAN_VLAN), *_routers(hosts), wait=False)
+        self._dhcp = {name: self._add_network(name) for name in site.NETWORKS}
+        ports = [self._port(site.vm(number, hosts)) for number in range(vms)]
+        for start in range(0, vms, MAX_PORTS_PER_CALL):
+            self._central.nbctl(*chain(*ports[start : start + MAX_PORTS_PER_CALL]), wait=False)
+        for number in self._hosts:
+            self.add_namespace(site.probe(number))
+
+    def add_namespace(self, endpoint: Endpoint) -> None:
+        """Create and connect a namespace, and wait until all hosts have installed its flows."""
+        name = endpoint.name
+        self._create_namespace(name)
+        setup = (
+            f"link add eth0 address {endpoint.mac} up type veth peer name {name} netns hv{endpoint.host}\n"
+            f"address add {endpoint.ip}/20 dev eth0\n"
+        )
+        subprocess.run(["ip", "-n", name, "-batch", "-"], input=setup, text=True, check=True)
+        self._central.run("ip", "-n", f"hv{endpoint.host}", "link", "set", name, "up")
+        self._hosts[endpoint.host].vsctl(
+            ("add-port", BRIDGE, name), ("set", "Interface", name, f"external_ids:iface-id={name}")
+        )
+        self._central.nbctl(*self._port(endpoint))
+
+    def set_web_ports(self, ports: Sequence[int]) -> None:
+        """Change the ACL of the probes' network, and wait until all hosts have installed its flows."""
+        match = _service_match(site.PROBE_NETWORK, ports)
+        self._central.nbctl(("set", "ACL", site.PROBE_NETWORK, f"match={json.dumps(match)}"))
+
+    def check(self, endpoint: Endpoint, port: int) -> None:
+        """Exit unless every host has flows for the endpoint's address and for the TCP port."""
+        for number, host in self._hosts.items():
+            flows = host.run("ovs-ofctl", "-O", "OpenFlow15", "dump-flows", BRIDGE)
+            if endpoint.mac not in flows or f"tp_dst={port}" not in flows:
+                raise SystemExit(f"bench/site: OVN did not install the changes on host hv{number}")
+
+    def _create_namespace(self, name: str) -> None:
+        self._central.run("ip", "netns", "add", name)
+        self._stack.callback(self._central.run, "ip", "netns", "delete", name)
+
+    def _start_host(self, directory: Path, number: int) -> Ovn:
+        name = f"hv{number}"
+        self._create_namespace(name)
+        host = Ovn(directory / name, ("nsenter", f"--net=/run/netns/{name}"))
+        self._stack.callback(host.stop)
+        host.start_host(self._central, name, f"192.0.2.{number}")
+        host.vsctl(
+            ("add-br", "br-rack"),
+            ("set", "Bridge", "br-rack", "datapath_type=netdev"),
+            ("set", "Open_vSwitch", ".", "external_ids:ovn-bridge-mappings=rack:br-rack"),
+        )
+        return host
+
+    def _add_network(self, name: str) -> str:
+        """Create a logical switch with its gateway and ACLs, and return the UUID of its DHCP options."""
+        network = site.NETWORKS[name]
+        mac = f"02:00:00:00:01:{network.vlan:02x}"
+        options = {
+            "server_id": network.gateway,
+            "router": network.gateway,
+            "server_mac": mac,
+            "lease_time": 3600,
+        }
+        columns = [f'options:{key}="{value}"' for key, value in options.items()]
+        return self._central.nbctl(
+            *_switch(name, network.vlan),
+            *_router_port(network.tenant, name, mac, f"{network.gateway}/20"),
+            *_acls(name),
+            ("create", "DHCP_Options", f"cidr={network.subnet}", *columns),
+            wait=False,
+        ).strip()
+
+    def _port(self, endpoint: Endpoint) -> list[Command]:
+        addresses, row = json.dumps(f"{endpoint.mac} {endpoint.ip}"), f"@{endpoint.name}"
+        columns = (
+            f"name={endpoint.name}",
+            f"addresses={addresses}",
+            f"port_security={addresses}",
+            f"dhcpv4_options={self._dhcp[endpoint.network]}",
+        )
+        return [
+            (f"--id={row}", "create", "Logical_Switch_Port", *columns),
+            ("add", "Logical_Switch", endpoint.network, "ports", row),
+            ("add", "Port_Group", _group(endpoint.network), "ports", row),
+        ]
+
+
+def _group(network: str) -> str:
+    return network.replace("-", "_")
+
+
+def _switch(name: str, vlan: int) -> Iterator[Command]:
+    yield "ls-add", name
+    yield "lsp-add", name, f"{name}-lan", "", str(vlan)
+    yield "lsp-set-type", f"{name}-lan", "localnet"
+    yield "lsp-set-addresses", f"{name}-lan", "unknown"
+    yield "lsp-set-options", f"{name}-lan", "network_name=rack"
+
+
+def _router_port(router: str, switch: str, mac: str, address: str) -> Iterator[Command]:
+    router_port, switch_port = f"{router}-to-{switch}", f"{switch}-to-{router}"
+    yield "lrp-add", router, router_port, mac, address
+    yield "lsp-add", switch, switch_port
+    yield "lsp-set-type", switch_port, "router"
+    yield "lsp-set-addresses", switch_port, "router"
+    yield "lsp-set-options", switch_port, f"router-port={router_port}"
+
+
+def _routers(hosts: int) -> Iterator[Command]:
+    for index, (tenant, address) in enumerate(site.NAT_ADDRESSES.items()):
+        yield "lr-add", tenant
+        yield from _router_port(tenant, "wan", f"02:00:00:00:00:{index:02x}", f"{address}/24")
+        yield "lrp-set-gateway-chassis", f"{tenant}-to-wan", f"hv{index % hosts + 1}"
+        yield "lr-route-add", tenant, "0.0.0.0/0", site.NEXT_HOP
+        yield "lr-nat-add", tenant, "snat", address, "10.0.0.0/8"
+
+
+def _service_match(network: str, web_ports: Sequence[int]) -> str:
+    inbound = f"outport == @{_group(network)}"
+    if site.NETWORKS[network].is_web:
+        return f"{inbound} && ip4 && tcp.dst == {{{', '.join(map(str, web_ports))}}}"
+    web = site.NETWORKS[f"{site.NETWORKS[network].tenant}-web"]
+    return f"{inbound} && ip4.src == {web.subnet} && tcp.dst == {site.DATABASE_PORT}"
+
+
+def _acls(network: str) -> Iterator[Command]:
+    group = _group(network)
+    add = ("--type=port-group", "acl-add", group)
+    yield "pg-add", group
+    yield f"--name={network}", *add, "to-lport", "3", _service_match(network, site.WEB_PORTS), "allow-related"
+    yield "set", "ACL", network, "log=false"  # ovn-nbctl turns logging on for an ACL that has a name.
+    yield *add, "to-lport", "2", f"outport == @{group} && icmp4", "allow-related"
+    yield *add, "to-lport", "1", f"outport == @{group} && ip", "drop"
+    yield *add, "from-lport", "1", f"inport == @{group} && ip", "allow-related"
