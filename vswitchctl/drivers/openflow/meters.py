@@ -1,7 +1,8 @@
 """Read and change the OpenFlow meters (rate limits) of a bridge.
 
-A meter must be added or modified before the flows that use it, and deleted after these flows. Data from a
-switch is untrusted, so the parsers check every length before they use it.
+Configure a meter before adding flows that use it. Delete those flows before deleting the meter.
+
+The parsers check every length field, because the switch is not trusted.
 """
 
 from __future__ import annotations

@@ -23,13 +23,12 @@ Progress = Callable[[int], None]
 
 
 class NamedPorts:
-    """A replacement for the OVSDB driver, for a switch that is reachable only through OpenFlow.
+    """Replaces the OVSDB driver for a switch that offers only OpenFlow.
 
-    OpenFlow cannot create bridges or ports. This class therefore only records which existing bridges and
-    ports vswitchctl uses.
+    OpenFlow cannot create bridges or ports, so this class only tracks the use of existing bridges and ports.
 
-    The argument `known` lists the bridges from the daemon's previous run, so that leftover flows can be
-    deleted from them.
+    `known` holds the bridges that the daemon used before it restarted. They may still contain old flows that
+    need to be deleted.
     """
 
     version = ""
@@ -71,9 +70,9 @@ class NamedPorts:
             self._port_numbers.pop(bridge, None)
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Update the record of which bridges and ports vswitchctl uses, and return the failed changes.
+        """Mark bridges and ports as used or unused, and return the changes that failed.
 
-        If a bridge is no longer used, delete vswitchctl's flows and meters from it. Raises Unreachable.
+        When a bridge becomes unused, vswitchctl deletes its own flows and meters there. Raises Unreachable.
         """
         failures = []
         for change in sorted(changes, key=lambda change: change.action is not Action.REMOVE):
@@ -120,7 +119,7 @@ class NamedPorts:
             case Change(kind=Kind.PORT, action=Action.REMOVE, key=PortKey() as key):
                 self._used.ports.pop(key, None)
             case Change(kind=Kind.BRIDGE, action=Action.REMOVE, key=str(name)):
-                # Delete vswitchctl's flows from the bridge. Skip this step if the bridge was merely renamed.
+                # Delete vswitchctl's flows only if the driver still knows the bridge by this name.
                 if name in self.bridges:
                     self._clear(name)
                 self._used.bridges.pop(name, None)
@@ -142,7 +141,7 @@ class NamedPorts:
                 self._used.ports[key] = spec
 
     def _clear(self, bridge: str) -> None:
-        """Delete vswitchctl's flows and meters from a bridge, because the bridge itself cannot be deleted."""
+        """Delete vswitchctl's flows and meters from a bridge. OpenFlow cannot delete the bridge itself."""
         refused = self._openflow.apply(bridge, {}, list(self._openflow.read(bridge).owned))
         if refused:
             raise ApplyError(

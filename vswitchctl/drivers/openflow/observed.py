@@ -27,10 +27,9 @@ class MalformedReplyError(ValueError):
 
 
 def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tuple[int, int, Sequence[Any]]]:
-    """Split the body of an OpenFlow multipart reply into its records.
+    """Yield (start offset, end offset, header fields) for each record in an OpenFlow reply.
 
-    Yield the start offset, end offset and header fields of each record. The argument `place` says which
-    header field holds the record's length. Raises MalformedReplyError if a length is invalid.
+    `place` is the index of the length field in the header. Raises MalformedReplyError if a length is invalid.
     """
     offset = 0
     while offset < len(body):
@@ -50,10 +49,9 @@ def records(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[tu
 
 
 def record_heads(body: bytes, head: Struct, name: str, place: int = 0) -> Iterator[bytes]:
-    """Yield only the fixed-size header of each record in an OpenFlow multipart reply.
+    """Yield the fixed-size header of each record in an OpenFlow multipart reply.
 
-    The rest of a record is not needed and would be slow to parse. This function checks the record lengths,
-    because os-ken's parsers do not.
+    The rest of each record is skipped for speed. Unlike os-ken, this function validates the record lengths.
     """
     return (body[offset : offset + head.size] for offset, _, _ in records(body, head, name, place))
 
@@ -109,10 +107,9 @@ def add_counts(counts: dict[int, tuple[int, int]], body: bytes) -> None:
 
 
 def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> ObservedFlows:
-    """Parse the flows in OpenFlow multipart replies. Raises MalformedReplyError for an invalid length.
+    """Parse the replies to an OpenFlow flow dump. Raises MalformedReplyError if a length is invalid.
 
-    `sent` may hold the flows that the caller has just installed. To save memory, the result reuses these
-    objects instead of creating equal copies.
+    To save memory, pass the flows that were just installed as `sent`. The result then shares those objects.
     """
     missing = dict(sent or {})
     owned: FlowTable = {}
@@ -139,7 +136,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
                         owned[key] = value
             offset = stop
     if sent:
-        # Replace `missing` with a new dict to free memory. Removing items does not shrink a Python dict.
+        # Replace the dict `missing`, because a dict does not free memory when items are removed.
         absent, missing = list(missing), {}
         owned = sent | owned
         for key in absent:
@@ -148,11 +145,7 @@ def parse_flow_stats(bodies: Iterable[bytes], sent: FlowTable | None = None) -> 
 
 
 _OWN_COOKIE_PREFIX, _LEARNED_COOKIE_SUFFIX = MAGIC >> 56, LEARNED_RULE.to_bytes(2, "big")
-"""The byte patterns that classify a flow by its cookie.
-
-The prefix identifies the flows of vswitchctl. The suffix identifies flows that an OpenFlow `learn` action
-created.
-"""
+"""The cookie prefix of vswitchctl's flows, and the cookie suffix of flows created by `learn`."""
 
 
 def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
@@ -175,10 +168,10 @@ def _read_lengths(body: bytes, offset: int) -> tuple[int, int]:
 
 
 def _run_end(body: bytes, offset: int, length: int) -> int:
-    """Return the end offset of the series of equally sized flow records that starts at `offset`.
+    """Skip over consecutive flow records with the same layout, and return the offset after them.
 
-    All records in the series have the same total length and match length, so the caller can unpack them in
-    one call. Long series are common, because the switch groups flows that match on the same fields.
+    Records have the same layout if their total lengths and match lengths are equal. The caller unpacks them
+    in one call. This pays off because the switch lists similar flows together.
     """
     following = offset + length
     if body[following : following + 2] != body[offset : offset + 2]:
@@ -195,10 +188,10 @@ _LENGTH_BYTES = (0, 1, 50, 51)
 
 @lru_cache(maxsize=4096)
 def _record_format(length: int, match: int) -> Struct:
-    """Return the `struct` format that unpacks a flow's definition from an ofp_flow_stats record.
+    """Return the `struct` format for an ofp_flow_stats record (OpenFlow 1.4.1 section 7.3.5.2).
 
-    The format depends on the lengths of the record and of its match. It skips unneeded fields, such as the
-    counters. See OpenFlow 1.4.1 section 7.3.5.2.
+    `length` and `match` are the sizes of the record and of its match, in bytes. The format skips the
+    counters.
     """
     padded = match + 7 & ~7
     head = "2xs9x2s6s4x8s16x4x"
@@ -206,18 +199,17 @@ def _record_format(length: int, match: int) -> Struct:
 
 
 _COUNTED = Struct(">HBxII2s6s4x8sQQ2xH")
-"""The format of the fixed part of ofp_flow_stats, including the counters.
+"""The `struct` format of the ofp_flow_stats header, including the packet and byte counters.
 
-The fields are length, table, seconds, nanoseconds, priority, timeouts and flags, cookie, packets, bytes and
-match length. The importance and the match type are skipped.
+The format skips the field `importance` and the match type.
 """
 
 
 class FlowDump:
-    """A dump of a bridge's flows with counters, including learned flows and flows of other programs.
+    """A snapshot of all flows on a bridge, with their counters.
 
-    To save memory, the switch's replies are compressed to about a tenth of their size. They are parsed again
-    whenever the flows are read. A dump is immutable, so threads can share it.
+    The snapshot is immutable, so threads can share it. It is stored compressed, which saves about 90% of the
+    memory, and is parsed on every read.
     """
 
     def __init__(self, bodies: Iterable[bytes]) -> None:

@@ -42,7 +42,7 @@ The function blocks while the queue is full, and returns False if the session ha
 
 
 SEND_TIMEOUT = scaled(30.0)
-"""A session is closed if the switch needs more than this many seconds to read one buffer (about 1 MB)."""
+"""The timeout in seconds for sending one buffer (about 1 MB). A timeout closes the session."""
 
 RECEIVE_BYTES = 1 << 16
 """The size of the receive buffer for a local switch, which fits the longest OpenFlow message."""
@@ -50,15 +50,15 @@ RECEIVE_BYTES = 1 << 16
 MAX_HANDSHAKE_BYTES = 8 * 2**20
 """The maximum number of bytes that a switch may send during the OpenFlow handshake.
 
-os-ken keeps all of this data in memory as objects. The descriptions of 65,000 ports need 5 MB.
+The limit is needed because os-ken keeps all handshake data in memory. A switch with 65,000 ports sends about
+5 MB.
 """
 
 ECHO_INTERVAL, MAX_UNANSWERED_ECHOES = scaled(2.0), 10
-"""The keepalive settings for an OpenFlow session with a remote switch.
+"""The seconds between OpenFlow echo requests, and the number of requests that may go unanswered.
 
-The daemon sends an echo request every ECHO_INTERVAL seconds. It closes the session if more than
-MAX_UNANSWERED_ECHOES requests get no reply. The limit is generous, because a switch does not reply for
-several seconds while it installs 100,000 flows.
+If a remote switch misses more requests, the daemon closes the session. The limit is high because installing
+100,000 flows keeps a switch busy for several seconds.
 """
 
 
@@ -78,11 +78,10 @@ class Listener(Protocol):
 
 
 class BufferedUnixSocket:
-    """A wrapper for a Unix socket that reads data in large blocks, for speed.
+    """A Unix socket with a read buffer, which reduces the number of system calls.
 
-    os-ken reads twice per OpenFlow message. The buffer serves most of these reads without a system call.
-    System calls are slow, because each call releases Python's global interpreter lock and must wait to get it
-    back.
+    Without the buffer, os-ken makes two system calls per OpenFlow message. After each call, the thread must
+    wait for Python's global interpreter lock.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -98,12 +97,10 @@ class BufferedUnixSocket:
         return bytes(self._buffer[start : self._start])
 
     def settimeout(self, seconds: float) -> None:
-        """Set the timeout for connecting and sending (the socket option SO_SNDTIMEO).
+        """Set the timeout for connecting and sending, using the socket option SO_SNDTIMEO.
 
-        The timeout is at least one second, because 0 would disable it (socket(7)).
-
-        Python's built-in socket timeout is not used, because it makes every call wait once more for the
-        global interpreter lock.
+        The minimum is one second, because 0 means no timeout (socket(7)). Python's own socket timeout would
+        be slower, because it releases the global interpreter lock more often.
         """
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, pack("@ll", max(1, int(seconds)), 0))
 
@@ -180,11 +177,10 @@ _MIN_FRAME_BYTES = 14
 
 
 def _count_overflow_bytes(message: bytes) -> int:
-    """Return the number of bytes by which a packet-in is longer than its header says.
+    """Return how many bytes of an oversized packet-in are still unread, or 0 for a normal message.
 
-    The result is normally 0. In Open vSwitch 3.1, however, a packet of nearly 64 KiB overflows the header's
-    16-bit length field. The extra bytes are packet data from a VM, and must never be mistaken for the next
-    OpenFlow message.
+    In Open vSwitch 3.1, a packet of nearly 64 KiB overflows the message's 16-bit length field. A VM controls
+    the excess bytes, so they must never be parsed as the next OpenFlow message.
     """
     if message[1] != ofproto_v1_4.OFPT_EXPERIMENTER or message[8:16] != _PACKET_IN2[: len(message) - 8]:
         return 0

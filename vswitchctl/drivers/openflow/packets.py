@@ -1,10 +1,9 @@
 """Receive OpenFlow packet-in messages and send packet-out messages.
 
-An OpenFlow meter limits the rate of packet-ins. Received packets are queued per tenant, and a worker thread
-processes the queues round-robin. Receiving never blocks. If too many packets are waiting, the oldest packet
-in the longest queue is dropped.
+The switch limits the rate of packet-ins. The daemon has one queue per tenant, and serves the queues
+round-robin. On overload, it drops the oldest packet of the longest queue instead of blocking.
 
-Data from a switch is untrusted, so the parsers validate every length field.
+The parsers check every length field, because the switch is not trusted.
 """
 
 from __future__ import annotations
@@ -31,13 +30,13 @@ from vswitchctl.pipeline.registers import PUNT_REASON, PUNT_RULE
 LOG = logging.getLogger(__name__)
 
 MAX_QUEUED_PACKET_INS = 1024
-"""The maximum number of queued packet-ins. About this many arrive in one second at the rate limit."""
+"""The capacity of the packet-in queue, enough for about one second at the default rate limit."""
 
 RATE, BURST = 1000, 50
-"""Each bridge's default rate limit for packet-ins, in packets per second, and the burst size.
+"""The default limit on a bridge's packet-ins: packets per second, and burst size.
 
-A tenant's own meter overrides this default. The values match Linux's ICMP rate limit (icmp_msgs_per_sec and
-icmp_msgs_burst in ip-sysctl.rst).
+The values are copied from Linux's ICMP rate limit (icmp_msgs_per_sec and icmp_msgs_burst in ip-sysctl.rst). A
+tenant can have a separate limit.
 """
 
 PACKET_OUT_XID = 0x80000000
@@ -174,7 +173,7 @@ class PacketIns:
         self._ending = False
         self._dropped = 0
         self.listeners: dict[int, Callable[[PacketIn], None]] = {}
-        """The callbacks that override the default handler for specific types of packet-in."""
+        """Maps a type of packet-in to its callback. Unlisted types go to the default handler."""
         self._thread = threading.Thread(target=self._run, name="packet-ins", daemon=True)
         self._thread.start()
 

@@ -35,10 +35,10 @@ from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue
 from vswitchctl.pipeline.cookies import MAGIC, MASK
 
 _ADD, _DELETE_STRICT = 0, 4
-"""The two flow-mod commands (ofp_flow_mod_command) that the driver uses.
+"""The OpenFlow commands that add and delete a flow (ofp_flow_mod_command).
 
-To change a flow, the driver adds it again. The new flow replaces the flow with the same table, priority and
-match. The modify command is avoided, because it would keep the old flow's counters and cookie.
+To change a flow, the driver overwrites it with an add command. The modify command is unsuitable, because it
+keeps the old counters and cookie.
 """
 
 _ANY = b"\xff" * 12
@@ -54,13 +54,12 @@ MAX_MESSAGE_BYTES = 0xFFFF
 """The maximum size of an OpenFlow message, whose length field has 16 bits."""
 
 _MAX_SMALL_BATCH = 16
-"""A batch with more flow-mods than this is encoded as a whole, instead of message by message."""
+"""Up to this many flow-mods are encoded one at a time. Larger batches are encoded in bulk."""
 
 Mod = tuple[FlowKey, FlowValue | None]
-"""One flow to add or delete, as a pair of key and value.
+"""A change to one flow: (key, value) adds the flow, and (key, None) deletes it.
 
-The key encodes the table, priority and match. The value encodes the cookie, timeouts, flags and instructions.
-To delete the flow, use the value None.
+The key encodes the table, priority and match. The value encodes the rest of the flow.
 """
 
 Shape = tuple[bool, int, int]
@@ -130,10 +129,7 @@ def flow_mods(mods: Sequence[Mod], xid: int, bundle: int | None) -> Iterator[byt
 
 
 class _Span(NamedTuple):
-    """Describes which bytes of an encoded flow to copy into a flow-mod message.
-
-    `start` is the source offset, and `to` is the destination offset.
-    """
+    """A range of bytes to copy from offset `start` of a flow to offset `to` of a flow-mod message."""
 
     to: int
     start: int
@@ -143,8 +139,8 @@ class _Span(NamedTuple):
 class _FlowMod:
     """A template for encoding many flow-mod messages of the same size.
 
-    If `value_length` is 0, the messages delete flows (OFPFC_DELETE_STRICT). They delete only flows whose
-    cookie has vswitchctl's prefix, so the flows of other programs are safe.
+    Pass `value_length=0` to build delete messages. These messages filter by vswitchctl's cookie prefix, so
+    they cannot delete the flows of other programs.
     """
 
     def __init__(self, key_length: int, value_length: int) -> None:
@@ -218,20 +214,20 @@ def _flow_mod(key_length: int, value_length: int) -> _FlowMod:
 
 
 FLOWS_PER_BUNDLE = 500
-"""The number of flows per OpenFlow bundle when an empty bridge is programmed.
+"""The number of flows per OpenFlow bundle when flows are installed in an empty bridge.
 
-Small bundles let the switch start work while the driver is still sending. With 4,000 flows per bundle,
-ovs-vswitchd takes 10% longer.
+With small bundles, the switch can process one bundle while the driver sends the next. Bundles of 4,000 flows
+are 10% slower.
 """
 
 SORT_BATCH_SIZE = 8 * FLOWS_PER_BUNDLE
-"""Flows are sorted by length in batches of this size. Flows of equal length encode faster together."""
+"""The number of flows that are sorted by size at a time. Sorting speeds up their encoding."""
 
 MAX_BUNDLE_ATTEMPTS = 5
 """The maximum number of attempts to commit an OpenFlow bundle.
 
-Each retry omits the flows that the switch has refused. If all attempts fail, for example because a flow table
-is full, the remaining flows are sent individually.
+Each retry leaves out the flows that the switch rejected. If the last attempt fails too, the driver sends the
+remaining flows without a bundle.
 """
 
 Refused = dict[int, str]
@@ -251,8 +247,7 @@ def program(
 ) -> list[FlowFailure]:
     """Add and delete flows on a bridge, and return the flows that the switch refused.
 
-    Pass `blank=True` if the bridge has no flows yet. This speeds up the installation by using several
-    OpenFlow bundles instead of one.
+    If the bridge has no flows yet, pass `blank=True` to use a faster method.
 
     Raises Unreachable if the session is lost, and ApplyError if the switch refuses an entire bundle.
     """
@@ -280,11 +275,11 @@ def _split_sendable(some: Iterable[Mod]) -> tuple[list[Mod], list[FlowFailure]]:
 
 
 class _InitialFill:
-    """Installs flows in an empty bridge quickly, using a series of OpenFlow bundles.
+    """Installs flows in an empty bridge quickly, using several OpenFlow bundles.
 
-    No packet may be processed until all flows are installed, because a deny rule might still be missing.
-    Processing starts at table 0 (OpenFlow 1.4.1 section 5.1), so this class leaves table 0 empty. The caller
-    installs the flows of table 0 afterwards, from `self.last`.
+    A partly programmed bridge could lack a deny rule, so it must not forward packets. Every packet starts in
+    table 0 (OpenFlow 1.4.1 section 5.1). The flows of table 0 are therefore held back in `self.last`, for the
+    caller to install at the end.
     """
 
     def __init__(self, channel: Channel, mods: Iterable[Mod], count: int) -> None:
@@ -359,9 +354,10 @@ def _commit_with_retries(channel: Channel, mods: Sequence[Mod], timeout: float) 
 
 
 def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFailure]:
-    """Return the flows that the switch would refuse, by sending bundles and then discarding them.
+    """Do a dry run of installing the flows, and return the flows that the switch refuses.
 
-    Raises Unreachable if the session is lost, and ApplyError if the switch does not support bundles.
+    The flows are sent in OpenFlow bundles that are never committed. Raises Unreachable if the session is
+    lost, and ApplyError if the switch does not support bundles.
     """
     mods = sort_by_shape([mod for mod in flows.items() if message_length(mod) <= MAX_MESSAGE_BYTES])
     refused: list[FlowFailure] = []
@@ -380,8 +376,8 @@ def rehearse(channel: Channel, flows: FlowTable, timeout: float) -> list[FlowFai
 def _try_bundle(channel: Channel, mods: Sequence[Mod], timeout: float) -> tuple[Refused, bool]:
     """Send one OpenFlow bundle. Return the refused flows and whether the commit succeeded.
 
-    All messages are sent before any reply is read, because a busy ovs-vswitchd replies slowly. A small bundle
-    is written in one piece, so that the sending thread wakes up only once.
+    The function reads replies only at the end, because a busy switch is slow to reply. A small bundle is sent
+    in a single write to avoid thread switches.
     """
     xids = channel.reserve(len(mods) + 3)
     bundle, first_xid, commit_xid, last_xid = xids[0], xids[1], xids[-2], xids[-1]

@@ -73,10 +73,9 @@ def bond_state(row: Any, interfaces: Sequence[Any], bond: BondSpec) -> BondState
 
 
 def link_down_status(interfaces: Iterable[Any]) -> bool | None:
-    """Determine whether a port is down because of a failed link or because of a missing device.
+    """Return True if a port's link is down, and False if its network device does not exist.
 
-    Return True for a failed link. Return False for a missing network device (ofport -1), which is common just
-    after boot. Return None if the port is up or its state is unknown.
+    Devices are often missing just after boot. Return None if the port is up or its state is unknown.
     """
     states = {optional_value(interface.link_state) for interface in interfaces}
     if "up" in states:

@@ -16,13 +16,12 @@ OPENFLOW: Final = "OpenFlow14"
 
 
 def datapath_id(owner: Owner, bridge: str) -> str:
-    """Compute a bridge's datapath ID by hashing the names of the topology and the bridge.
+    """Compute a stable datapath ID for a bridge by hashing the topology name and the bridge name.
 
-    By default, Open vSwitch derives the ID from the lowest MAC address of the bridge's ports. Adding a port
-    could then change the ID, which closes all OpenFlow connections (ofproto_set_datapath_id).
+    Open vSwitch's default ID can change when a port is added. A change of the ID closes all OpenFlow
+    connections (ofproto_set_datapath_id).
 
-    The bridge that carries tunnel traffic is shared between topologies, so its ID does not depend on a
-    topology name.
+    The topology name is left out for the underlay bridge, which all topologies share.
     """
     scope = "underlay" if carries_tunnels(owner) else owner.text
     return hashlib.blake2b(f"{scope}/{bridge}".encode(), digest_size=8).hexdigest()
@@ -36,9 +35,9 @@ def bridge_config(owner: Owner, bridge: str) -> dict[str, str]:
 
 
 MAC_AGEING: Final = "mac-aging-time"
-"""This key of Bridge.other_config sets the MAC ageing time in seconds.
+"""The key in Bridge.other_config for the MAC ageing time, in seconds.
 
-vswitchctl manages the key only on bridges that hold a bond.
+vswitchctl sets this key only if the bridge has a bonded port.
 """
 
 

@@ -40,9 +40,9 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
         max_backoff_ms: int = MIN_BACKOFF_MS,
         max_bytes: int = 0,
     ) -> None:
-        """Create the replica. A connection is closed after it has received `max_bytes` bytes.
+        """Create the local copy of the database.
 
-        If `max_bytes` is 0, there is no limit.
+        `max_bytes` limits how much data the server may send per connection. 0 means no limit.
         """
         use_poll()
         use_quick_rows()
@@ -106,10 +106,7 @@ class Client(connection.Connection):  # type: ignore[misc]
         raise NotImplementedError
 
     def refusal(self, txn: idl.Transaction) -> VswitchctlError:
-        """Build the exception for a transaction that the server has rejected.
-
-        Raise the exception if the error is permanent. Return the exception if the transaction can be retried.
-        """
+        """Handle a rejected transaction: raise a permanent error, or return an error that allows a retry."""
         raise NotImplementedError
 
     def start(self) -> None:
@@ -140,8 +137,8 @@ class Client(connection.Connection):  # type: ignore[misc]
     def block(self, until: float | None = None) -> None:
         """Wait for data from the database server. The caller must not hold `self.lock`.
 
-        `until` is an optional deadline. Without a deadline, the method also returns when another thread
-        queues a transaction.
+        The wait ends at the deadline `until`. If `until` is None, a newly queued transaction ends the wait
+        instead.
         """
         poller = Poller()
         self.idl.wait(poller)

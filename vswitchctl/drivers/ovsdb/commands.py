@@ -85,11 +85,10 @@ class IndexRowsCommand(Command):
 class ChangeCommand(Command):
     """The base class of the OVSDB commands that create, update or delete one bridge or port.
 
-    If a command cannot make its change, its result is a `Failure`. The other commands of the transaction
-    still run.
+    A failed command sets its result to a `Failure`, and does not abort the transaction.
 
-    Subclasses must call `row.verify` for each column that they depend on. If another client changes a
-    verified column, the transaction is retried.
+    Subclasses must call `row.verify` on the columns that they rely on, so that a concurrent change causes a
+    retry.
     """
 
     def __init__(self, index: IndexRowsCommand, change: Change) -> None:
@@ -111,10 +110,10 @@ class ChangeCommand(Command):
         raise NotImplementedError
 
     def require_owned(self, row: Any, description: str) -> None:
-        """Raise Conflict if the row belongs to another program or to another topology object.
+        """Raise Conflict unless the row's external_ids name the expected owner.
 
-        A row's owner is recorded in its external_ids. If this command changes the owner, the new owner is
-        accepted too, so that the command can be retried.
+        If the command changes the owner, both the old and the new owner are accepted. This makes the command
+        safe to retry.
         """
         row.verify("external_ids")
         owner = row_owner(row)
@@ -161,9 +160,9 @@ def interface_names(key: PortKey, spec: OvsPortSpec) -> tuple[str, ...]:
 
 
 def _released_bond_members(changes: Sequence[Change]) -> set[str]:
-    """Return the network devices that the given changes remove from bonds.
+    """Return the network devices that the changes remove from bonds, making them free for reuse.
 
-    Other ports may then use these devices. The result covers modified bonds, but not deleted bonds.
+    The result does not include the members of a bond that is deleted entirely.
     """
     return {
         name

@@ -131,13 +131,12 @@ class OvsdbDriver:
         return self._current_snapshot().system_datapath
 
     def apply(self, changes: Sequence[Change], progress: Progress | None = None) -> list[Failure]:
-        """Apply changes to bridges and ports, and return a failure for each refused change.
+        """Write changes to bridges and ports to the database, and return the changes that failed.
 
-        The changes are written in one transaction. If the database rejects a row, the changes are retried in
-        smaller transactions to find that row. To wait until ovs-vswitchd has applied the changes, call
-        `wait_ofports` or `wait_applied` afterwards.
+        All changes go into one transaction. If a row is invalid, the transaction is split until that row is
+        isolated. Call `wait_applied` afterwards to wait for ovs-vswitchd.
 
-        If Unreachable is raised, some changes may have been stored, so the caller must read the state again.
+        After an Unreachable error, read the state again, because some changes may have been stored.
         """
         failures = self._delete_queues(changes)
         if failures:
@@ -161,10 +160,10 @@ class OvsdbDriver:
         return failures
 
     def _delete_queues(self, changes: Sequence[Change]) -> list[Failure]:
-        """Make Open vSwitch delete the tc queues that are no longer needed. Return any failures.
+        """Make Open vSwitch delete unneeded traffic control (tc) queues. Return any failures.
 
-        Open vSwitch deletes the queues only if the port still exists and its `qos` column is empty. This
-        method therefore clears the column in a separate transaction, before any other change to the port.
+        Open vSwitch deletes queues only when the `qos` column of an existing port is cleared. This step
+        therefore runs in its own transaction, before the port is changed or deleted.
         """
         port_changes = [
             change for change in changes if change.kind is Kind.PORT and _must_clear_queues(change)
@@ -210,12 +209,10 @@ class OvsdbDriver:
         }
 
     def wait_ofports(self, keys: Collection[PortKey], timeout: float) -> dict[PortKey, int]:
-        """Wait up to `timeout` seconds for the OpenFlow port numbers of the given ports, and return them.
+        """Wait up to `timeout` seconds for the ports to get OpenFlow port numbers, and return them.
 
-        The numbers are read after ovs-vswitchd has applied the last transaction, so that they are current.
-        Ports that do not exist or have an error are skipped. Use `read().errors` to see the errors.
-
-        Raises Unreachable.
+        To avoid stale numbers, the method also waits for ovs-vswitchd to apply the last transaction. Missing
+        and failed ports are omitted (see `read().errors`). Raises Unreachable.
         """
         deadline = time.monotonic() + timeout
         while True:
@@ -255,7 +252,7 @@ class OvsdbDriver:
             return read_queues(self._database.remote, bridges)
 
     def set_zone_timeouts(self, zones: Mapping[str, Set[int]]) -> TimeoutResult:
-        """Apply vswitchctl's UDP timeouts for NAT to exactly the given conntrack zones.
+        """Set the UDP timeouts for NAT on the given conntrack zones, and remove them from other zones.
 
         `zones` maps a datapath type, such as 'netdev', to zone IDs. Raises Unreachable and ApplyError.
         """
@@ -278,7 +275,7 @@ class OvsdbDriver:
         self._database.require_contact()
         with self._database.lock:
             root = root_row(self._api.tables)
-            # Cap the awaited number at `next_cfg`, because recreating the database resets it to 0.
+            # Use `min`, because the counter `next_cfg` restarts at 0 if the database is recreated.
             applied = root is None or root.cur_cfg >= min(self._confirm_cfg, root.next_cfg)
             return self._database.seqno, applied
 
@@ -344,9 +341,9 @@ class OvsdbDriver:
 def _must_clear_queues(change: Change) -> bool:
     """Return whether a port's tc queues must be deleted before the port is changed.
 
-    The result is True if the port no longer needs queues. It is also True if a user has cleared the port's
-    `qos` column to force a rebuild of the queues, as `vswitchctl doctor` advises. The rebuild works only if
-    ovs-vswitchd processes the empty column first.
+    Queues are deleted if they are no longer needed, or if they must be rebuilt. A user requests a rebuild by
+    clearing the port's `qos` column. ovs-vswitchd must then see the empty column before vswitchctl fills it
+    again.
     """
     observed, wanted = change.observed, change.desired
     if observed is not None and NO_QOS in observed.drift:

@@ -74,12 +74,10 @@ class BridgeRow:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A snapshot of the Open vSwitch database, with the parsed state and the raw OVSDB rows.
+    """A snapshot of the Open vSwitch database, with both parsed state and raw OVSDB rows.
 
-    Before you use the raw rows, acquire the database lock and check that `seqno` still equals the database's
-    sequence number.
-
-    `marked_qos` holds the QoS rows that vswitchctl created.
+    Use the raw rows only while you hold the database lock, and only if the sequence number `seqno` is still
+    current. `marked_qos` holds the QoS rows that vswitchctl created.
     """
 
     seqno: int
@@ -283,11 +281,10 @@ class RowReader:
 
 
 def _uses_kernel_datapath(bridges: Iterable[Any]) -> bool:
-    """Infer from the existing bridges whether the switch uses the kernel datapath.
+    """Guess from the existing bridges whether the switch uses the kernel datapath.
 
-    vswitchctl's own bridges are the best evidence, because other programs do not modify them. If vswitchctl
-    has no bridges, the other running bridges decide. A bridge is running if it has a `datapath_id`. Without
-    any running bridge, the result is True.
+    Check vswitchctl's own bridges first, because no other program modifies them. If there are none, check the
+    other running bridges. The default is True.
     """
     kinds = [
         (row_owner(row) is None, row.datapath_type == "netdev")
@@ -313,7 +310,7 @@ def _build_observed_state(draft: _SnapshotBuilder, datapath_types: frozenset[str
 
 
 def restrict_to_topologies(observed: ObservedOvs, topologies: Collection[str]) -> ObservedOvs:
-    """Filter the switch's state, so that only bridges and ports of `topologies` count as managed."""
+    """Return a copy of the switch's state that treats objects outside `topologies` as unmanaged."""
     bridges = {
         name: spec for name, spec in observed.owned.bridges.items() if spec.owner.topology in topologies
     }

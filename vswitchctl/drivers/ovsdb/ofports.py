@@ -11,16 +11,15 @@ from vswitchctl.model.state.resources import Owner, PortKey
 MAX_OFPORT: Final = 0xDFFF
 """The highest OpenFlow port number that vswitchctl requests for a new port.
 
-Open vSwitch allows numbers up to 65,279 (ovs-vswitchd.conf.db(5)). vswitchctl reserves the remaining numbers
-as placeholders for ports that do not exist yet.
+The higher numbers, up to Open vSwitch's limit of 65,279 (ovs-vswitchd.conf.db(5)), serve as placeholders for
+ports that do not exist yet.
 """
 
 
 class OfportAllocator:
-    """Chooses free OpenFlow port numbers for new ports.
+    """Chooses a free OpenFlow port number for each new port by hashing its name in the topology.
 
-    The number is a hash of the port's name in the topology. If a port is deleted and created again, it
-    normally gets the same number. Existing MAC learning flows therefore still point to the right port.
+    A recreated port normally gets its old number, so the flows for learned MAC addresses stay valid.
     """
 
     def __init__(self, ofports: Mapping[PortKey, int]) -> None:

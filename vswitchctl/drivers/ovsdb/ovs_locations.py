@@ -38,10 +38,9 @@ def start_remedy(remote: str) -> str:
 
 
 class OvsLocator:
-    """Finds the sockets of the Open vSwitch that is running on this host.
+    """Finds the sockets of Open vSwitch on this host.
 
-    Open vSwitch may start later than the daemon, so every access searches again until ovsdb-server is found.
-    After that, the result is cached permanently.
+    The paths are cached only once ovsdb-server responds, because Open vSwitch may start after the daemon.
     """
 
     def __init__(self, settings: Settings) -> None:

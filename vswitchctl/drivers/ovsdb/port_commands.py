@@ -24,8 +24,7 @@ from vswitchctl.model.state.resources import OWNER_KEY, OvsPortSpec, PortKey
 class DeletePortCommand(ChangeCommand):
     """Deletes a switch port that vswitchctl manages.
 
-    A VM port that vswitchctl took over from libvirt is not deleted. It returns to the bridge where libvirt
-    created it.
+    If libvirt created the port, the port is moved back to its original bridge instead.
     """
 
     def write(self, rows: RowIndex, key: PortKey) -> None:

@@ -102,10 +102,10 @@ def qos_drift(row: Any, interface: Any, owner: Owner) -> Iterator[str]:
 
 
 def holds_queues(row: Any) -> bool:
-    """Return whether Open vSwitch may have created tc queues for a port that vswitchctl manages.
+    """Return whether a managed port may have traffic control (tc) queues in the kernel.
 
-    Open vSwitch deletes the queues when the port's `qos` column is cleared. If the port is only removed or
-    set to linux-noop, the queues remain and keep limiting the traffic (netdev_linux_set_qos).
+    To delete the queues, clear the port's `qos` column. Deleting the port or setting the QoS type linux-noop
+    leaves the queues active (netdev_linux_set_qos).
     """
     qos = optional_value(row.qos)
     if row_owner(row) is None or row.interfaces[0].type:
@@ -177,10 +177,7 @@ class QosWriter:
         return row
 
     def sweep(self, bridges: Collection[Any], ports: Collection[Any]) -> None:
-        """Delete the QoS rows of deleted bridges and of ports that no longer have queues.
-
-        OVSDB does not garbage-collect the QoS table.
-        """
+        """Delete vswitchctl's unused QoS rows, because OVSDB does not garbage-collect them."""
         idle = self._marked.keys() - {row_owner(row) for row in bridges}
         if not idle:
             return

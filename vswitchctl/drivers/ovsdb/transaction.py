@@ -18,10 +18,10 @@ from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.time_scale import scaled
 
 MAX_SERVERS_TRIED: Final = 3
-"""The timeout of a transaction is divided by this number to get the timeout for one server.
+"""The number of servers that can be tried within a transaction's timeout.
 
-This leaves time to try another server if the first server hangs. For example, an OVSDB relay (ovsdb(7)) hangs
-for 30 seconds after it loses its upstream server.
+Each server gets an equal share of the time, so that a hung server cannot use all of it. For example, an OVSDB
+relay (ovsdb(7)) hangs for 30 seconds after losing its upstream server.
 """
 
 MAX_ATTEMPTS: Final = 50
@@ -31,7 +31,7 @@ Retrying makes progress, because one of the competing clients succeeds each time
 """
 
 GRACE_TIMEOUT: Final = scaled(1.0)
-"""The extra seconds that the client's thread gets to report why a transaction has timed out."""
+"""After a transaction times out, the caller waits this many more seconds for a detailed error."""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
@@ -66,19 +66,19 @@ class DatabaseApi(Backend, API):  # type: ignore[misc]
 
 
 class DeadlineTransaction(Transaction):  # type: ignore[misc]
-    """An OVSDB transaction that has a timeout and does not block readers while it waits.
+    """An OVSDB transaction that has a timeout and does not block readers.
 
-    ovsdbapp's own transaction waits for the reply without a timeout, and locks the local copy of the database
-    meanwhile. A hung server would therefore block every reading thread.
+    The base class from ovsdbapp holds the database lock until the server replies. With that class, a hung
+    server would block all readers forever.
     """
 
     ovsdb_connection: Client
 
     def commit(self) -> list[Any]:
-        """Queue the transaction, wait until it is committed, and return the results of its commands.
+        """Commit the transaction in the connection's thread, and return the results of its commands.
 
-        Time in the queue counts towards the timeout. Raises Unreachable on a timeout, and ApplyError after
-        too many conflicts with other clients. Errors from a command or from the server are raised too.
+        Raises Unreachable on a timeout. The timeout includes the wait for earlier transactions. Raises
+        ApplyError after too many conflicts with other clients. Other errors are passed on to the caller.
         """
         client = self.ovsdb_connection
         if not client.is_running:
@@ -150,10 +150,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     def _wait_for_server(
         self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = float("inf")
     ) -> None:
-        """Wait for data from the database server, and process the data.
+        """Wait for data from the database server, and process it. Raises Unreachable on a timeout.
 
-        `refusal` is the server's error from an earlier attempt, if any. On a timeout, raise that error if the
-        client is still connected. Otherwise, a timeout raises Unreachable.
+        `refusal` is an optional error from an earlier attempt. It replaces Unreachable if the client is still
+        connected.
         """
         client = self.ovsdb_connection
         is_lost = not (client.waits_for_reconnect or client.idl.in_step)

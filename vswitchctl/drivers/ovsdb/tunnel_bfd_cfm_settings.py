@@ -20,9 +20,8 @@ so a broken tunnel is detected within a second.
 HEARTBEAT: Final = {"cfm_extended": "true", "cfm_interval": f"{scaled(100):.0f}"}
 """The settings for CFM (802.1ag) heartbeats in Interface.other_config (ovs-vswitchd.conf.db(5)).
 
-A heartbeat is sent every 100 ms. Open vSwitch checks for missing heartbeats every 350 ms, so it detects a
-failed host within 700 ms. `cfm_extended` selects a non-standard destination MAC address, to avoid disturbing
-other CFM devices on the LAN.
+With a heartbeat every 100 ms, Open vSwitch detects a failed host within 700 ms. `cfm_extended` selects a
+non-standard destination MAC address, so that other CFM devices ignore the heartbeats.
 """
 
 

@@ -1,8 +1,8 @@
-"""Take over the Open vSwitch ports that libvirt creates for VM interfaces (VIFs), and hand them back.
+"""Move the VM ports that libvirt creates to vswitchctl's bridges, and move them back.
 
-For an <interface> with <virtualport type='openvswitch'>, libvirt adds a port to the bridge that the XML
-names. libvirt stores the VM's MAC address in external_ids:attached-mac. When the VM stops, libvirt deletes
-the port by name, even if the port has moved to another bridge.
+libvirt creates an Open vSwitch port for each NIC with <virtualport type='openvswitch'>, and records its MAC
+address in external_ids:attached-mac. Moving the port is safe: when the VM stops, libvirt finds and deletes
+the port on any bridge.
 """
 
 from __future__ import annotations
@@ -91,8 +91,8 @@ def adopt_libvirt_port(row: Any, spec: OvsPortSpec, bridge: Any, ours: Any) -> N
 def restore_libvirt_port(row: Any, bridge: Any, bridges: Mapping[str, Any]) -> Any:
     """Move a port that libvirt created back to its original bridge and VLAN. Return that bridge.
 
-    Return None if the port has no original bridge to return to, or if its network device is gone. In that
-    case, the caller must delete the port.
+    Return None if the original bridge or the port's device does not exist. The caller must then delete the
+    port.
     """
     (interface, *_) = row.interfaces
     name, *words = interface.external_ids.get(FORMER_KEY, "").split(" ")

@@ -1,8 +1,8 @@
 """Configure the timeouts of conntrack zones in Open vSwitch's database.
 
-The timeouts are stored in the tables Datapath, CT_Zone and CT_Timeout_Policy (ovs-vswitchd.conf.db(5)). Some
-remote switches lack these tables. This module therefore uses its own temporary connection instead of the
-daemon's main database connection.
+This module needs the tables Datapath, CT_Zone and CT_Timeout_Policy (ovs-vswitchd.conf.db(5)), which some
+remote switches lack. It opens a separate connection, so that a missing table cannot break the daemon's main
+connection.
 """
 
 from __future__ import annotations
@@ -37,10 +37,9 @@ _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UD
 
 
 class ZoneTimeouts:
-    """Assigns the timeout policy for NAT to conntrack zones. The class is thread-safe.
+    """Sets the timeouts of the conntrack zones that NAT uses. The class is thread-safe.
 
-    The database connection stays open while any zone needs the policy, so that a repeated check does not
-    download all zones again.
+    While there are such zones, the database connection stays open to avoid downloading them on every call.
     """
 
     def __init__(self, remote: str | Callable[[], str], pki_dir: Path | None = None) -> None:
@@ -49,10 +48,10 @@ class ZoneTimeouts:
         self._lock = threading.RLock()
 
     def assign(self, zones: Mapping[str, Set[int]], next_cfg: int = 0) -> TimeoutResult:
-        """Assign the timeout policy to the given conntrack zones, and remove it from all other zones.
+        """Set the NAT timeouts on the given conntrack zones, and remove them from all other zones.
 
-        `zones` is keyed by datapath type. The method first waits until it has received Open vSwitch's
-        configuration number `next_cfg`, so that it sees new bridges. Raises Unreachable and ApplyError.
+        `zones` maps a datapath type to zone IDs. To see recently added bridges, the method first waits for
+        its copy of the database to reach the sequence number `next_cfg`. Raises Unreachable and ApplyError.
         """
         with self._lock:
             if self._database is None:
@@ -111,8 +110,8 @@ def _plan_transactions(
 ) -> tuple[list[list[Command]], TimeoutResult]:
     """Build one OVSDB transaction per datapath to set the timeouts of its conntrack zones.
 
-    Zones that another program manages are skipped. Return the transactions and a `TimeoutResult`, which lists
-    the skipped zones and says whether the caller must retry.
+    Zones of other programs are skipped. The returned `TimeoutResult` lists those zones, and says whether a
+    retry is needed.
     """
     transactions = []
     complete, foreign_zones = True, frozenset[int]()
@@ -147,13 +146,11 @@ class _Datapath:
         self._policy = policies.pop() if len(policies) == 1 else None
 
     def has_lost_policy(self) -> bool:
-        """Return whether ovs-vswitchd has lost the conntrack timeout policy of this datapath.
+        """Return whether ovs-vswitchd has forgotten the conntrack timeout policy of this datapath.
 
-        ovs-vswitchd loses the policy when the datapath's last bridge is deleted, although the policy stays in
-        the database (ct_zones_reconfigure in vswitchd/bridge.c).
-
-        To detect this, vswitchctl records which bridges exist when it writes the policy. The result is True
-        if all of those bridges are gone.
+        This happens when the datapath's last bridge is deleted (ct_zones_reconfigure in vswitchd/bridge.c).
+        The database does not show the loss. vswitchctl therefore saves a list of bridges with the policy, and
+        checks whether all of them are gone.
         """
         mark = self._policy.external_ids.get(MARK, "") if self._policy else ""
         return bool(self.own_zones) and self.bridges.isdisjoint(mark.split())
@@ -168,7 +165,7 @@ class _Datapath:
             yield IncrementNextCfgCommand(self._api)
 
     def assign(self, zones: Set[int]) -> Iterator[Command]:
-        """Yield the commands that apply vswitchctl's timeout policy to exactly these conntrack zones."""
+        """Yield the commands that set the NAT timeouts on `zones` and remove them from other zones."""
         api, policy, mark = self._api, self._policy, {MARK: "nat"}
         columns = {"timeouts": _TIMEOUTS, "external_ids": {MARK: " ".join(sorted(self.bridges))}}
         if policy is None:

@@ -35,10 +35,10 @@ def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
 
 
 def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
-    """Send several JSON-RPC requests at once over a new connection, and return their results.
+    """Send several JSON-RPC requests over a new connection, and return their results.
 
-    The result of a rejected request is a `CallRefused` object. `remote` is an address such as 'unix:PATH'.
-    `seconds` is the timeout for each reply. Raises CallFailed if the server does not reply.
+    A rejected request gives a `CallRefused` object as its result. Raises CallFailed if a reply does not
+    arrive within the timeout.
     """
     error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_TIMEOUT_MS)
     if error:

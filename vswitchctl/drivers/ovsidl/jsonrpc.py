@@ -27,8 +27,8 @@ The value is about the buffer size of a Unix socket (net.core.wmem_default).
 class Connection(jsonrpc.Connection):  # type: ignore[misc]
     """Sends and receives JSON-RPC messages over a stream (RFC 7047 section 4).
 
-    The argument `most` is a limit in bytes, or 0 for no limit. The connection is closed if the server sends
-    more data than that in total.
+    The connection is closed if the total number of received bytes exceeds the limit `most`. A limit of 0
+    disables this check.
     """
 
     def __init__(self, stream: Any, most: int = 0) -> None:
@@ -146,10 +146,10 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
 
 
 def adopt(session: jsonrpc.Session, most: int = 0) -> Session:
-    """Convert a JSON-RPC session of the library `ovs` to vswitchctl's faster `Session` class.
+    """Return a faster replacement for a JSON-RPC session of the library `ovs`.
 
-    Call this function before the session connects. The argument `most` limits the bytes received per
-    connection, and 0 means no limit.
+    The session must not be connected yet. `most` is the maximum number of bytes to receive per connection, or
+    0 for no limit.
     """
     adopted = Session(session.reconnect, None, session.remotes)
     adopted.most = most

@@ -1,10 +1,9 @@
 """Provide a faster replacement for the OVSDB row class of the library `ovs`.
 
-The library's class converts each value three times per read, and creates default values for every row. It
-needs about 1.7 times as much CPU time to write and read 10,000 ports. The replacement stores plain Python
-values and parses rows on demand.
+The replacement parses rows on demand, and avoids repeated conversions by storing plain Python values. For
+10,000 ports, it saves about 40% of the CPU time.
 
-This module depends on internals of `ovs`, so pyproject.toml limits the library's version.
+This module relies on internals of `ovs`, so pyproject.toml restricts the library's version.
 """
 
 from __future__ import annotations
@@ -33,17 +32,16 @@ _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupErr
 class PlainColumns(_Columns):  # type: ignore[misc]
     """Stores the columns of an OVSDB row as plain Python values, to save memory.
 
-    The library `ovs` normally wraps each value in a `Datum` object, which needs ten times the memory. This
-    class creates a `Datum` only on demand. A missing column has its default value.
+    The `Datum` objects of the library `ovs` are ten times as large, so they are created only on demand.
+    Reading a missing column returns its default value.
     """
 
     __slots__ = ("_received",)
 
     def __init__(self, table: Any, received: dict[str, Any]) -> None:
-        """Serialize a received row, and store it until it is first read.
+        """Store a received row in serialized form until it is first read, which saves 80% of its memory.
 
-        A serialized row uses 80% less memory. This method clears the dictionary `received` to free its
-        memory.
+        The dictionary `received` is emptied.
         """
         super().__init__(table)
         self._received: bytes | None = marshal.dumps(received)
@@ -153,7 +151,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 
     def __init__(self, replica: Any, table: Any, uuid: UUID, data: Any, persist_uuid: bool = False) -> None:
         """Initialize the row. The dictionaries that track uncommitted changes are created on first use."""
-        # Assign the attributes individually, so that rows share their dict keys in memory (PEP 412).
+        # Set the attributes one by one, so that Python can use compact key-sharing dicts (PEP 412).
         attributes = self.__dict__
         attributes["uuid"], attributes["_idl"], attributes["_table"] = uuid, replica, table
         attributes["_data"], attributes["_persist_uuid"] = data, persist_uuid
@@ -189,8 +187,8 @@ class QuickRow(idl.Row):  # type: ignore[misc]
     def __setattr__(self, name: str, value: Any) -> None:
         """Write a column of the row.
 
-        The base class always reads the old value, which is needed only to update indexes. This method skips
-        the slow read for tables without indexes.
+        For speed, this method reads the old value only if the table has indexes to update. The base class
+        reads it every time.
         """
         replica = self._idl
         if self._table.rows.indexes or replica.readonly or not replica.txn or self._changes is None:
@@ -234,17 +232,14 @@ def use_quick_rows() -> None:
 
 
 class QuickParser:
-    """A mixin that speeds up the OVSDB client of the library `ovs`.
+    """A mixin that speeds up the `ovs` client by parsing rows and default values only on demand.
 
-    The mixin parses rows on demand. It also avoids filling in the default values that the server omits
-    (ovsdb-server(7)).
-
-    The mixin overrides two private methods of the library. If the library renames these methods, only the
-    speedup is lost.
+    The server omits default values (ovsdb-server(7)), and the library normally fills them all in. The mixin
+    overrides two private methods. If the library renames them, the client is slower but still works.
     """
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
-        """Do nothing. The library would store default values here, but they are looked up on demand."""
+        """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         if type(row._data) is PlainColumns:
@@ -257,7 +252,7 @@ class QuickParser:
             table.refused = set[str]()
             table.defaults = {name: _default(kind) for name, kind in table.kinds.items()}
         row.__dict__["_data"] = PlainColumns(table, row_json)
-        # The row is new, so tell the library that the data has changed.
+        # Return True to tell the library `ovs` that the database has changed.
         return True
 
 

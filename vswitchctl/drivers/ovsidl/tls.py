@@ -1,10 +1,9 @@
 """Provide mutual TLS for the library `ovs`, with server name verification and readable errors.
 
-The library's own TLS accepts any server certificate that the CA has signed, so any host with a certificate
-could impersonate the database. The library also reduces every failure to an error number.
+The library does not check the server's name, so any host with a valid certificate could impersonate the
+database.
 
-This module reads the certificate files for each connection, so a renewed certificate takes effect on the next
-connection.
+Certificates are reloaded for each connection, so renewing them requires no restart.
 """
 
 from __future__ import annotations

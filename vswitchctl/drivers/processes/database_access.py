@@ -17,19 +17,18 @@ HOST_MAY_WRITE: Final = {
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
 }
-"""The tables that hosts may write to, each with the column that names the owner of a row.
+"""Maps each table that hosts may write to the column that names a row's owner.
 
-A host may insert and delete its own rows, but may not update any row. The host is identified by the common
-name in its TLS certificate.
+A host may only insert and delete its own rows. The common name in its TLS certificate identifies the host.
 
-The OVSDB relay checks ownership in its own copy of the database, which can lag behind. A host could therefore
-delete a row that another host has just inserted. If that happens, the owner inserts the row again.
+The OVSDB relay checks ownership against data that may be stale, so a host could delete another host's new
+row. The owner then inserts the row again.
 """
 
 LISTENER: Final = "db:Listener,Root,remotes"
-"""This value of --remote makes ovsdb-server read its listening address from a database row.
+"""A value for `ovsdb-server --remote` that reads the listener settings from a database.
 
-The same row assigns an RBAC role to the clients, which is not possible on the command line (ovsdb-server(1)).
+A database is needed because the clients' RBAC role cannot be set on the command line (ovsdb-server(1)).
 """
 
 _SCHEMA: Final[dict[str, Any]] = {
@@ -41,8 +40,8 @@ _SCHEMA: Final[dict[str, Any]] = {
             "isRoot": True,
         },
         "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
-        # Clients must not write to this database, because they could change their own RBAC role.
-        # Defining an empty RBAC_Role table makes ovsdb-server deny all writes from clients.
+        # An empty RBAC_Role table makes the Listener database read-only for clients.
+        # With write access to the Listener database, a client could change its own RBAC role.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
     },
 }

@@ -36,12 +36,12 @@ def find_program(name: str) -> str:
 
 
 def prepare_database(file: Path, schema: Path, initial: Sequence[Mapping[str, object]] = ()) -> None:
-    """Create a database file, or upgrade an existing file that has an older schema.
+    """Create a database file, or upgrade its schema after saving a backup as 'FILE.before-VERSION'.
 
-    The operations in `initial` run only on a new file. Before an upgrade, the file is copied to
-    'FILE.before-VERSION'. A file with a newer minor version is compatible, and is left unchanged.
+    `initial` lists the OVSDB operations that populate a new file.
 
-    Raises UserError if the file has a newer major version, or if its data violates the new schema.
+    Raises UserError if the file has a newer major version, or if its data violates the new schema. A newer
+    minor version is accepted.
     """
     if not file.exists():
         make_private(file.parent)

@@ -13,10 +13,10 @@ from vswitchctl.settings import make_private
 
 @contextmanager
 def lock_directory(directory: Path) -> Iterator[None]:
-    """Wait for an exclusive lock on a directory, and hold the lock during the `with` block.
+    """Hold an exclusive lock on a directory during the `with` block.
 
-    The holder may delete the directory. The kernel releases the lock if the process exits. A missing
-    directory is created, and UserError is raised if that fails.
+    The directory is created if necessary, and may be deleted inside the block. Raises UserError if it cannot
+    be created. The kernel releases the lock if the process dies.
     """
     lock = _acquire_lock(directory)
     try:

@@ -44,10 +44,9 @@ OVS_SCHEMAS: Final = (
 
 
 def system_ovs_running(settings: Settings) -> bool:
-    """Return whether vswitchctl is configured to use an external Open vSwitch that is running.
+    """Return whether the configured Open vSwitch is running and is not vswitchctl's own instance.
 
-    The function checks this by connecting to the database's Unix socket. An Open vSwitch with a TCP or TLS
-    address is assumed to be running.
+    Only a Unix socket is tested. A server with a TCP or TLS address is assumed to be running.
     """
     remote = settings.ovs_remote
     if remote == settings.private_ovs_remote:
@@ -171,13 +170,12 @@ class Embedded:
             self._start_ovs()
 
     def down(self, purge: bool = False) -> None:
-        """Stop the database servers and the Open vSwitch that vswitchctl started.
+        """Stop vswitchctl's own database servers and Open vSwitch, and delete the switch's devices.
 
-        The network devices of that switch are deleted. If `purge` is true, the databases and logs are deleted
-        too.
+        Pass `purge=True` to delete the databases and logs too. On a member of a database cluster, purging
+        raises Conflict.
 
-        Raises UserError if a process does not exit, or if a crashed ovs-vswitchd cannot be restarted to clean
-        up. Raises Conflict if `purge` is true and this host is a member of a database cluster.
+        Raises UserError if a process does not exit, or if cleaning up after a crash fails.
         """
         if purge:
             self.check_purge()
@@ -222,12 +220,10 @@ class Embedded:
         self._vswitchd.start()
 
     def _stop_vswitchd(self) -> None:
-        """Stop ovs-vswitchd with `exit --cleanup`, which deletes its datapath and network devices.
+        """Stop ovs-vswitchd, and make it delete its datapath and network devices.
 
-        If that command fails, stop the process with a signal.
-
-        If ovs-vswitchd has crashed, start it again first. A crash can leave TAP devices behind, and only
-        ovs-vswitchd knows which devices to delete.
+        A crashed ovs-vswitchd is restarted first, because no other program knows which TAP devices it left
+        behind. If the exit command fails, the process is stopped with a signal.
         """
         if self._vswitchd.pid is None and self._vswitchd.pidfile.exists() and self._ovs_file.exists():
             self._start_ovs()

@@ -27,7 +27,7 @@ from vswitchctl.settings import PREFIX, UNIX, Settings
 from vswitchctl.time_scale import scaled
 
 GRACE_TIMEOUT: Final = scaled(5.0)
-"""The client's timeout is this many seconds longer than the server's, so the server can reply first."""
+"""The client waits this many seconds beyond a server-side timeout, to receive the server's reply."""
 
 DATABASE_CONDITION: Final = [["name", "==", DATABASE]]
 
@@ -85,12 +85,10 @@ class IntentServer:
 
     @property
     def gate(self) -> OvsDaemon:
-        """Return the OVSDB relay process (ovsdb(7)), which serves hosts outside the Raft cluster.
+        """Return the OVSDB relay (ovsdb(7)), through which hosts outside the Raft cluster connect.
 
-        The relay uses RBAC to let each host write only its own rows.
-
-        Client hosts and Raft servers use different CAs. An ovsdb-server trusts only one CA, so the relay must
-        be a separate process.
+        The relay lets each host write only its own rows. It is a separate process because ovsdb-server trusts
+        only one CA, and clients use a different CA than the cluster members.
         """
         return self._ovsdb_server("intent-gate")
 
@@ -111,11 +109,10 @@ class IntentServer:
             self.open_gate()
 
     def check_place(self, address: ServerAddress, *, first: bool = False) -> None:
-        """Check that this host is ready to join a database cluster. Raises UserError and Conflict.
+        """Check that this host has the free TCP ports and valid certificates to join a database cluster.
 
-        The TCP ports must be free, and the certificates must be valid. `address` is this host's Raft address.
-
-        Set `first` on the first host of a new cluster. The method then creates the cluster's CA if necessary.
+        For the first host of a new cluster, pass `first=True` to create the cluster's CA if it is missing.
+        Raises UserError and Conflict.
         """
         if self.daemon.pid is None or str(address) != self.address():
             check_can_listen(address)
@@ -196,20 +193,18 @@ class IntentServer:
             )
 
     def upgrade_schema(self) -> tuple[str, str]:
-        """Upgrade the running database if its schema is older than the schema of this release.
+        """Upgrade the schema of the running database if it is outdated.
 
-        Return the previous schema version and this release's schema version. In a cluster, the first upgraded
-        host converts the database for all members. Raises UserError and Unreachable.
+        In a cluster, the upgrade applies to all members. Return (previous schema version, this release's
+        schema version). Raises UserError and Unreachable.
         """
         return convert_served(self.remote, schema_file(), self.file)
 
     def open_gate(self) -> None:
-        """Start the OVSDB relay, which gives other hosts access to the database.
+        """Start the OVSDB relay for other hosts, if the database cluster uses TLS.
 
-        Do nothing if the cluster does not use TLS. The caller must upgrade the schema first, because the RBAC
-        permissions depend on it.
-
-        Raises Conflict if the TCP port is in use, and UserError on other failures.
+        Call `upgrade_schema` first, because access control needs the current schema. Raises Conflict if the
+        TCP port is in use, and UserError on other failures.
         """
         address = self.address()
         if not address.startswith("ssl:") or self.gate.pid is not None:
@@ -284,11 +279,10 @@ class IntentServer:
         return row
 
     def wait(self, seconds: float, until: str, *rows: Mapping[str, Any]) -> bool:
-        """Wait until the database's status meets a condition. Return False on a timeout.
+        """Run an OVSDB wait operation (RFC 7047 section 5.2.6) on the status of the database.
 
-        `until` is the operator ("==" or "!="), and `rows` holds the values to compare (RFC 7047 section
-        5.2.6). For example, `wait(5, "==", {"connected": True})` waits up to 5 seconds for a connection to
-        the cluster. Without any rows, "==" waits until the database no longer exists.
+        For example, `wait(5, "==", {"connected": True})` waits up to 5 seconds for a connection to the
+        cluster. `wait(5, "==")` waits for the database to be removed. Return False on a timeout.
         """
         wait = {
             "op": "wait", "table": "Database", "where": DATABASE_CONDITION,

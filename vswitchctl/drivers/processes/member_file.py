@@ -15,7 +15,7 @@ from vswitchctl.pki.private_file import write_private
 Entry = tuple[Schema | None, Any]
 """A Raft log entry, as the pair (schema, transaction).
 
-The schema is usually None. An entry that sets a schema also contains a full copy of the database's rows.
+The schema is None for an ordinary change. If the schema is set, the transaction contains the entire database.
 """
 
 
@@ -38,8 +38,8 @@ def write_standalone(file: Path, member: Path) -> None:
 def find_log_fault(member: Path) -> str:
     """Return the reason why ovsdb-server would reject this Raft log, or '' if the log is valid.
 
-    For example, entries can be missing after the disk was full, because a Raft follower keeps running after a
-    failed write (raft_handle_append_entries in ovsdb/raft.c).
+    For example, a full disk can leave gaps in the log, because a Raft follower continues after a failed write
+    (raft_handle_append_entries in ovsdb/raft.c).
     """
     fault = ""
     for _ in range(2):  # Try twice, because the check can fail while the server writes the log.
