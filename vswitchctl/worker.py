@@ -27,13 +27,12 @@ class Worker:
     """
 
     def __init__(self, name: str, work: Callable[[], float | None], settle: float = 0.0) -> None:
-        """Create a worker that calls the function `work` in a background thread.
+        """Create a worker that calls `work` in a background thread, and retries after an exception.
 
-        `work` returns the delay in seconds until its next run, or None to run again only after `wake`. The
-        worker retries if `work` raises an exception.
+        `work` returns the seconds until its next run, or None to sleep until `wake` is called.
 
-        `settle` is a delay in seconds between `wake` and the run. It combines a burst of requests into one
-        run, and lets more urgent tasks finish first.
+        After `wake`, the worker waits `settle` seconds. This delay batches requests and lets more urgent
+        tasks go first.
         """
         self._name = name
         self._work = work

@@ -29,12 +29,10 @@ STANDARD_INPUT: Final = ("-", "/dev/stdin")
 
 
 def load(path: str | FilePath, *, run_python: bool = False) -> Document:
-    """Load a topology file, and choose the format by the file's extension.
+    """Load a topology file. Errors in the file are listed in the result instead of raised.
 
-    Invalid content raises no exception. The returned document lists the errors instead.
-
-    A '.py' file is a program, and is executed only if `run_python` is true. The command line sets
-    `run_python`, but the daemon never does.
+    The file extension selects the format. A '.py' file is executed only if `run_python` is true. The daemon
+    never sets that flag.
     """
     path = FilePath(path)
     source = Source(place_of_file(path))
@@ -61,11 +59,10 @@ def place_of_file(path: FilePath) -> Place:
 
 
 def read_text(path: FilePath, source: Source, formats: Collection[str]) -> tuple[str, Format] | None:
-    """Return the text and the format of a file.
+    """Return the text and the format of a file, or add an error to `source` and return None.
 
-    The file's extension determines the format, and `formats` lists the accepted extensions. For standard
-    input and other files without an extension, the content determines the format. If the file cannot be read,
-    add an error to `source` and return None.
+    `formats` lists the accepted file extensions. If the file has no extension, the format is detected from
+    the content.
     """
     suffix = path.suffix.lower()
     if suffix and suffix not in formats:

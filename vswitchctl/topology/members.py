@@ -1,8 +1,7 @@
-"""Add VMs that are configured only in libvirt to a topology.
+"""Extend a topology with VMs that are configured only in libvirt.
 
-A VM needs no entry in the topology file if its libvirt XML names one of the topology's networks. The code
-calls each of these NICs a *member* of the network (see `model/state/members.py`). A NIC is rejected if it
-conflicts with the topology file, for example by reusing a MAC address.
+A NIC becomes a *member* of a network if its libvirt XML names that network (see `model/state/members.py`).
+The NIC is rejected if it conflicts with the topology file, for example by reusing a MAC address.
 """
 
 from __future__ import annotations
@@ -50,8 +49,8 @@ Tenants can read this message, so it does not reveal which tenant uses the addre
 LAST_ZONE: Final = 0xFFFF
 """The highest conntrack zone number.
 
-Low numbers go to the interfaces in the topology file. The upper half of the range goes to NICs that are
-configured only in libvirt. See `intent/allocation.py`.
+`intent/allocation.py` gives low zone numbers to the interfaces in the topology file, and high numbers to NICs
+that are configured only in libvirt.
 """
 
 
@@ -74,7 +73,7 @@ class _MemberLayout:
 class MemberNodes:
     """Adds VMs to a topology if their libvirt XML names one of the topology's networks.
 
-    The result is cached. If only ACLs and groups have changed, the previous node and link objects are reused.
+    The added nodes and links are cached, and survive edits of ACLs and groups.
     """
 
     def __init__(self) -> None:
@@ -124,11 +123,10 @@ def find_port_group(network: Network, name: str) -> tuple[str, PortGroup | None]
 
 
 def choose_member_bridge(topology: Topology, network: str, host: str) -> str | None:
-    """Choose the bridge on a host to which the VMs of a libvirt network are attached.
+    """Choose the bridge that a host uses for the VMs of a libvirt network.
 
-    Prefer a bridge that is already linked to a node in the network. Otherwise, use the host's first bridge.
-
-    `host` is the placeholder HOME if the topology has no `hosts` section.
+    Prefer a bridge that already serves the network, and fall back to the host's first bridge. Pass the
+    constant HOME as `host` if the topology declares no hosts.
     """
     places = placement(topology)
     bridges = [
@@ -205,10 +203,10 @@ class _MemberCollector:
     """Builds topology nodes and links for the NICs that are configured only in libvirt."""
 
     def __init__(self, declared: Topology, home: str, names: Mapping[tuple[str, str], list[Member]]) -> None:
-        """Index the addresses and NICs that the topology file declares, to detect conflicts later.
+        """Index the addresses and NICs in the topology file, to detect conflicts later.
 
-        `names` maps (network, VM name) to a list of NICs. If several VMs share a name, the first VM in the
-        list keeps the name.
+        `names` maps (network, VM name) to NICs. If several VMs have the same name, the name refers to the
+        first VM listed.
         """
         self._holders = {name: nics[0].domain for name, nics in names.items()}
         self.nodes: dict[str, Vm] = {}
@@ -251,8 +249,8 @@ class _MemberCollector:
     def add(self, member: Member) -> None:
         """Add a NIC from libvirt to the topology, or record why the NIC is rejected.
 
-        Do nothing if the topology file already declares the NIC, or if its network is no longer a libvirt
-        network.
+        Skip the NIC if the topology file already declares it. Also skip the NIC if its network is no longer
+        offered to libvirt.
         """
         network = self._declared.networks.get(member.network)
         if network is None or not network.libvirt:

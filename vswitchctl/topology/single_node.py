@@ -37,10 +37,10 @@ from vswitchctl.topology.validate import issues
 
 
 def build_node_change(topology: Topology, name: str, document: NodeDocument) -> ChangeSet:
-    """Return the changes that add or replace one node, including its implied interfaces and links.
+    """Return the changes that add or replace one node, with its interfaces and links.
 
-    A new node is marked `standalone`, so that applying a topology file does not delete it. Raise UserError if
-    an interface has no link and its bridge cannot be chosen automatically.
+    A new node is marked `standalone`, so that it survives when a topology file is applied. Raise UserError if
+    no bridge can be chosen for an unlinked interface.
     """
     node, existing = document.node, topology.nodes.get(name)
     if existing is not None and not isinstance(existing, EndpointNode):
@@ -125,12 +125,12 @@ def node_issues(before: Topology, after: Topology, name: str) -> tuple[Issue, ..
 
 
 def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[object, ...], Issue]]:
-    """Validate a part of a topology, and yield (error ID, error) for each error.
+    """Validate a part of a topology, and yield (stable ID, error) for each error.
 
-    The IDs let the caller tell new errors from errors that existed before a change. An ID identifies a link
-    by name, because the link's list index can change.
+    The caller compares the IDs before and after a change to find new errors. IDs use link names, because link
+    indexes can shift.
     """
-    # List the nodes that were left out of `part`, to suppress "unknown node" errors about them.
+    # Suppress "unknown node" errors for nodes that exist only in the full topology.
     left_out = frozenset(f"nodes/{node}" for node in whole.nodes if node not in part.nodes and node != name)
     for issue in issues(part, left_out):
         path = issue.path
@@ -145,8 +145,8 @@ def _errors(part: Topology, whole: Topology, name: str) -> Iterator[tuple[tuple[
 def _link_path(whole: Topology, name: str, link: Link, inside: Path) -> Path:
     """Return the key path at which to report an error in a link.
 
-    For a link of the node `name`, return the path of the node's interface. The link itself may not appear in
-    the user's file, because `bridge: NAME` generates links.
+    If the link belongs to the node `name`, point to that node's interface. The user's file may not contain
+    the link, because links can be generated.
     """
     for end in link.ends:
         node, interface = split_end(end)
@@ -184,8 +184,8 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
         for topology in (before, after)
         for _, key in _list_node_addresses(topology, [name] if name in topology.nodes else [], derived=True)
     }
-    # Computing the generated MAC addresses of all nodes is slow, so do it only if needed.
-    # A collision is possible only if the node's MAC address has the prefix of generated addresses.
+    # Generating the MAC addresses of all nodes is slow.
+    # Skip the generated addresses unless this node's MAC address starts with their prefix.
     nodes = [topology.nodes.get(name) for topology in (before, after)]
     derived = any(
         (interface.mac or text).startswith(DERIVED)
@@ -206,10 +206,7 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:
-    """Return the nodes that are related to the node `name` through an interface reference.
-
-    Two nodes are related if a setting of either node names an interface of the other node.
-    """
+    """Return the nodes whose interfaces the node `name` refers to, and the nodes that refer to it."""
     related: set[str] = set()
     for path, end in endpoint_references(topology):
         if path[0] == "nodes" and name in (pair := (str(path[1]), split_end(end)[0])):

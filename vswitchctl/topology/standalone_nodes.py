@@ -11,9 +11,9 @@ from vswitchctl.model.topology import EndpointNode, Topology, split_end
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
-    """Return the names of the nodes that were added to a topology individually instead of by file.
+    """Return the names of the individually added nodes to carry over from the old topology `former`.
 
-    The nodes are taken from `former`, the previous version. Nodes that the new version declares are omitted.
+    A node is skipped if the new topology has a node with the same name.
     """
     nodes = former.nodes.items() if former is not None and former.nodes is not topology.nodes else ()
     return tuple(

@@ -237,13 +237,12 @@ def validate(
 
 
 class _CachingValidator:
-    """A topology validator that caches its last result.
+    """A topology validator with a cache, because `plan` and `apply` validate a topology repeatedly.
 
-    The cache helps because the commands `plan` and `apply` validate the same topology several times. After an
-    edit of groups or ACLs, only those sections are checked again.
+    If only groups or ACLs change, only they are checked again.
 
-    Values that older releases accepted but that are now invalid cause only a warning. The function
-    `new_value_errors` rejects them if they are newly added.
+    Invalid values that older releases accepted cause only a warning here. `new_value_errors` stops users from
+    adding more such values.
     """
 
     def __init__(self) -> None:
@@ -274,7 +273,7 @@ class _CachingValidator:
             yield from issues(topology)
             return
         subject = Subject(complete)
-        # Include auto-assigned IP addresses in the cache key, because ACLs and groups affect them.
+        # Add the automatic IP addresses to the cache key, because an ACL edit can change them.
         if complete is not topology:
             layout = _hash_content(self._halves.layout(complete))
         cached = self._cached_layout_issues
@@ -331,10 +330,9 @@ def validate_edit(
 def new_value_errors(
     topology: Topology, place: Callable[[Path], Place], stored_versions: Callable[[], Iterable[Topology]]
 ) -> tuple[Finding, ...]:
-    """Apply the validation rules that are stricter than in earlier releases, and return the errors.
+    """Return an error for each newly added value that only older releases would accept.
 
-    Errors that a stored version of the topology already has are ignored. This keeps existing topologies
-    usable after an upgrade.
+    Values that are already stored are tolerated, so that existing topologies keep working after an upgrade.
     """
     errors = [issue for issue in _tightened_issues(Subject(topology)) if issue.severity == "error"]
     for stored in stored_versions() if errors else ():

@@ -25,9 +25,8 @@ class MergedTopology(NamedTuple):
 def join_hosts(parts: Mapping[str, Topology], name: str, *, plug: bool = False) -> MergedTopology:
     """Merge the topologies that were imported from several hosts into one topology.
 
-    `parts` maps each host to its topology. By default, the result only describes the existing setup, so
-    applying it changes nothing. If `plug` is true, each host on a physical LAN gets a new bridge that
-    connects its VMs to the LAN.
+    By default, applying the result changes nothing on the hosts. Pass `plug=True` to add bridges that connect
+    the VMs to their physical LANs.
     """
     site = _SiteBuilder(plug)
     for host, part in parts.items():
@@ -64,8 +63,8 @@ class _PhysicalLan:
 class _SiteBuilder:
     """Merges the topologies that were imported from several hosts.
 
-    Networks with the same VLAN tag on the same physical LAN become one network. `on_lan[host, old_name]` is
-    the name of the merged network.
+    Networks are merged if they use the same VLAN tag on the same physical LAN. `on_lan` maps (host, old
+    network name) to the new network name.
     """
 
     plug: bool
@@ -116,10 +115,9 @@ class _SiteBuilder:
     def lan_nodes(self) -> dict[str, Any]:
         """Return a topology node for each imported physical LAN.
 
-        A LAN node uses the most common interface name among its hosts, such as 'eth1'.
-
-        If `self.plug` is true, each host's bridge is also linked to its LANs. A host with a different
-        interface name then gets its own uplink node.
+        The node uses the interface name that is most common on the hosts, such as 'eth1'. If `self.plug` is
+        true, the hosts' bridges are linked to the LAN. Hosts that use another interface name are linked
+        through separate uplink nodes.
         """
         nodes: dict[str, Any] = {}
         for lan in self.lans:

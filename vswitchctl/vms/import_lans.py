@@ -14,8 +14,8 @@ MAX_NAME_LENGTH = 63
 def with_lans(topology: Topology, uses: Mapping[str, DeviceUse]) -> Topology:
     """Return the imported topology with a node added for each physical LAN of the host.
 
-    LANs are detected from VLAN devices. For example, if eth0.100 is a port of a Linux bridge, eth0 must be
-    connected to a LAN. The new nodes have no links, so applying the topology changes nothing.
+    For example, a VLAN device eth0.100 in a Linux bridge shows that eth0 leads to a LAN. The LAN nodes are
+    left unlinked, so that applying the topology does not change the host.
     """
     networks = {name: node.network for name, node in topology.nodes.items() if isinstance(node, LinuxBridge)}
     nodes = dict(topology.nodes)

@@ -1,8 +1,7 @@
 """Describe the existing VMs and Linux bridges of a host as a topology.
 
-Applying the imported topology changes nothing on the host. Existing Linux bridges are marked `external`, and
-their NICs stay linked to them. NICs on existing Open vSwitch bridges are imported without links, because a
-link would move the NIC to a bridge that vswitchctl manages.
+Applying that topology must not change the host. Linux bridges are therefore marked `external` (not managed).
+NICs on Open vSwitch bridges get no links, because vswitchctl would move a linked NIC to its own bridge.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def plain(topology: Topology) -> dict[str, Any]:
     """Return the topology as dicts and lists, omitting default values.
 
-    The link of a VLAN interface is omitted, because that link is derived from the parent interface's link.
+    The links of VLAN interfaces are omitted too, because they are generated automatically.
     """
     data: dict[str, Any] = topology.model_dump(mode="json", exclude_defaults=True)
     if "links" in data:
@@ -41,12 +41,10 @@ def plain(topology: Topology) -> dict[str, Any]:
 
 
 def to_networkx(topology: Topology) -> nx.MultiGraph:
-    """Convert the topology to a networkx graph: nodes become vertices, and links become edges.
+    """Convert the topology to a networkx MultiGraph, which allows parallel links between two nodes.
 
-    The result is a MultiGraph, because two interfaces of a node may be linked to the same bridge.
-
-    Attributes are named after the keys of a topology file. Sections such as `networks` become graph-level
-    attributes. Each edge has the extra attribute `order`, which is the link's position in the topology.
+    Settings become attributes with the same names as in a topology file. The extra edge attribute `order`
+    preserves the order of the links.
     """
     data = plain(topology)
     nodes, links = data.pop("nodes", {}), data.pop("links", [])

@@ -20,12 +20,10 @@ The list is restricted because some codecs, such as idna, need quadratic time.
 
 
 def decode_xml(raw: bytes, source: Source) -> str:
-    """Decode the bytes of an XML file.
+    """Decode the bytes of an XML file. On failure, add an error to `source` and raise Unreadable.
 
-    If the encoding is unsupported or wrong, add an error to `source` and raise Unreadable.
-
-    A file that is valid UTF-8 is decoded as UTF-8 even if it declares another encoding. Editors often save as
-    UTF-8 without updating the declaration, and text in another encoding is rarely valid UTF-8.
+    UTF-8 is tried before the declared encoding, because editors often save as UTF-8 without updating the
+    declaration. Text in other encodings is rarely valid UTF-8.
     """
     if len(raw) > MAX_BYTES:
         return decode(raw, source)

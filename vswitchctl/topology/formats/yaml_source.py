@@ -1,8 +1,7 @@
 """Parses YAML safely, and records the line number of each value.
 
-The reader rejects custom tags and unquoted values that are ambiguous in YAML 1.1. The reader also limits
-alias expansion and nesting depth. PyYAML's composer is recursive, so this module uses PyYAML's event stream
-instead.
+The reader rejects custom tags, ambiguous unquoted values, excessive aliases and deep nesting. It uses
+PyYAML's event API to avoid recursion.
 """
 
 from __future__ import annotations
@@ -141,7 +140,7 @@ class _Composer:
         self.stack: list[_Frame] = []
         self.anchors: dict[str, _Anchored] = {}
         self.open_anchors: set[str] = set()
-        # The number of YAML anchors that enclose the current value, including duplicate names.
+        # Count the nested YAML anchors separately, because two anchors can have the same name.
         self.anchor_depth = 0
         self.count = 0
         # Track the size of anchored text, so that YAML aliases cannot expand to a huge document.
@@ -182,8 +181,7 @@ class _Composer:
     def _check_repeated_values(self, _: yaml.Event) -> None:
         """Reject the YAML document if its aliases expand to too many values.
 
-        The check runs at the end of the document, so that the error about the total size (MAX_NODES) takes
-        precedence.
+        This check runs last, so that a document above the overall size limit gets a size error instead.
         """
         if self.first_excess is not None:
             message = (

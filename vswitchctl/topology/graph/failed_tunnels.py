@@ -27,10 +27,9 @@ object would cause a cache miss.
 """
 
 FAILED_LINK_PENALTY = 1 << 24
-"""The cost that is added to a failed link, so that shortest paths avoid the link.
+"""The extra path cost of a failed link. Working links cost at most 65535.
 
-The value is far above 65535, the maximum cost of a working link. A failed link remains available as a last
-resort, because it may only be slow to start.
+A failed link stays in the graph as a last resort, because it may still be starting up.
 """
 
 MAX_RELAYS = 2
@@ -40,9 +39,8 @@ MAX_RELAYS = 2
 def around(trunks: Iterable[Trunk], overlays: Collection[str], failed: FailedLinks) -> tuple[Trunk, ...]:
     """Return the links between switches, adjusted so that shortest paths avoid the failed links.
 
-    Bridges in an overlay normally reach each other through direct tunnels. If a tunnel fails, the bridge at
-    one end stops using the full mesh. It sends its traffic through a few reachable bridges instead, which act
-    as relays.
+    An overlay is normally a full mesh of tunnels. If a tunnel fails, one of its two bridges leaves the mesh,
+    and other bridges relay its traffic.
     """
     members: dict[str, dict[str, int]] = defaultdict(dict)
     links = list[Trunk]()

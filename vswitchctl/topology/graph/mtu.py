@@ -1,10 +1,10 @@
 """Compute the path MTU of each network, taking the overhead of tunnels into account.
 
-If a router spans several hosts, any routed packet may cross a tunnel. All networks of that router are
-therefore limited to the tunnel MTU, so that no ICMP "fragmentation needed" messages are required.
+If a router spans several hosts, all its networks are limited to the tunnel MTU. Routed packets then fit into
+any tunnel without ICMP "fragmentation needed" errors.
 
-The exception is a network on a single host whose declared MTU exceeds the physical network's MTU. That
-network is assumed to carry local traffic, and keeps its MTU.
+As an exception, a single-host network keeps an MTU that is larger than the physical MTU. Such a network is
+assumed to carry only local traffic.
 """
 
 from __future__ import annotations
@@ -50,11 +50,10 @@ def network_mtus(topology: Topology) -> Mapping[str, int]:
 
 
 def find_routed_mtu_limits(topology: Topology) -> Callable[[str], Mapping[str, int]]:
-    """Return a function that looks up which MTUs a host must enforce on routed packets.
+    """Return a function that maps a host or remote switch to the MTUs that it must check when routing.
 
-    The function accepts the name of a host or a remote switch. For example, suppose that host hv1 routes
-    between network A (MTU 9000) and network B (MTU 1500). Only packets to B can be too large, so the result
-    for 'hv1' is {'B': 1500}.
+    For example, host hv1 routes between network A (MTU 9000) and network B (MTU 1500). Only packets to B can
+    be too large, so 'hv1' maps to {'B': 1500}.
     """
     routers, tunnels = router_of(topology), _tunnels(topology)
     path_mtus = _compute_path_mtus(topology, tunnels)
@@ -102,10 +101,9 @@ def describe_mtu_problem(sent: int, network: str, carried: int) -> tuple[str, st
 
 
 def find_largest_mtu_network(node: Vm, interface: str, carried: Mapping[str, int]) -> str:
-    """Return the network with the largest MTU among the networks that one NIC of a VM carries.
+    """Return the network that has the largest MTU of all networks on a VM's NIC.
 
-    A trunk NIC carries several networks as VLANs. The NIC may use the largest of their MTUs, because the VM
-    can set a smaller MTU on each VLAN interface.
+    A trunk NIC may use this largest MTU, because the VM can set smaller MTUs on its VLAN interfaces.
     """
     nic = nic_of(interface)
     networks = (sibling.network for name, sibling in node.interfaces.items() if nic_of(name) == nic)
@@ -162,7 +160,7 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
 
 
 _LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
-"""A cached version of `_find_tunnels`, whose result is needed to compute both devices and flows."""
+"""Caches the last result of `_find_tunnels`, because both device setup and flow generation need it."""
 
 
 def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:

@@ -1,7 +1,7 @@
 """Find out which switches of each network can reach each other.
 
-The connectivity of Open vSwitch bridges and tunnels is the same for all networks, so it is computed once.
-Linux bridges and physical LANs carry only some networks, so they are evaluated per network.
+Open vSwitch bridges and tunnels can carry every network, so they are analyzed only once. Linux bridges and
+physical LANs are analyzed separately for each network.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from vswitchctl.topology.graph.paths import LinkIndex
 class Partitions:
     """Groups the switches of each network into partitions (connected components).
 
-    The attribute `backbone` maps each Open vSwitch bridge and overlay to a partition number. It ignores
-    connections through Linux bridges and physical LANs, which differ from network to network.
+    `backbone` holds the partition numbers for Open vSwitch bridges and overlays alone. These numbers are the
+    same for all networks.
     """
 
     def __init__(self, topology: Topology, links: LinkIndex) -> None:
@@ -63,10 +63,10 @@ class Partitions:
         return part
 
     def _find_neighbors(self, linux: str) -> Iterator[str | int]:
-        """Yield the neighbors of a Linux bridge that can carry the bridge's network.
+        """Yield the switches that are linked to a Linux bridge and can carry its network.
 
-        For a Linux bridge, yield its name. For an Open vSwitch bridge, yield the ID of the connected
-        component that contains it.
+        A neighboring Linux bridge is represented by its name. A neighboring Open vSwitch bridge is
+        represented by the number of its connected component.
         """
         for neighbor in self._neighbors.get(linux, ()):
             if neighbor in self.backbone:
@@ -90,10 +90,9 @@ class Partitions:
         return tuple(sorted(map(frozenset, partitions.values()), key=sorted))
 
     def may_cross_linux_bridges(self, network: str) -> bool:
-        """Return whether Linux bridges could carry transit traffic between Open vSwitch bridges.
+        """Return whether traffic between Open vSwitch bridges could pass through Linux bridges.
 
-        This is possible if a Linux bridge has at least two links to Open vSwitch bridges. Linux bridges that
-        are linked to each other count as one bridge.
+        This requires a Linux bridge, or a linked group of them, with at least two links to Open vSwitch.
         """
         linux = self._linux.get(network, ())
         edges = (

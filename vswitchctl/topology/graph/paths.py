@@ -54,12 +54,10 @@ Hop = tuple[str, str]
 
 @cache
 def _graph_type() -> type[nx.Graph]:
-    """Return a networkx graph class without reference cycles, to prevent a memory leak.
+    """Return a networkx graph class that has no reference cycles.
 
-    The daemon exempts objects from garbage collection if they were created during compilation. A normal
-    networkx graph contains reference cycles, so it would never be freed.
-
-    The class is defined inside this function to delay the import of networkx.
+    Cycles would leak memory, because the daemon excludes the objects of a compiled topology from garbage
+    collection. The class is created on first use to delay importing networkx.
     """
     import networkx as nx
 
@@ -153,7 +151,7 @@ class LinkIndex:
     )
 
     def entry_bridges(self, networks: Iterable[str]) -> frozenset[str]:
-        """Return the Open vSwitch bridges that are ingress points for traffic of the given networks."""
+        """Return the Open vSwitch bridges at which traffic enters the given networks."""
         return frozenset(bridge for network in networks for bridge in self.network_entries.get(network, ()))
 
     def members(self, network: str) -> Mapping[Hop, str]:
@@ -267,8 +265,8 @@ def forwarding(
 ) -> Forwarding:
     """Compute the unicast paths and the broadcast tree of one network. The result is deterministic.
 
-    `links` is an optional precomputed index, which speeds up repeated calls. The switches in `further`
-    receive the network's traffic even if they have no endpoint in the network.
+    Pass the index `links` to speed up repeated calls. `further` lists extra switches that must receive the
+    network's traffic.
     """
     links = links or wires(topology)
     attached = links.attached.get(network, {})
@@ -311,10 +309,10 @@ def forwarding(
 
 
 def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
-    """Return whether the topology's only switch is a single Open vSwitch bridge.
+    """Return whether the topology has exactly one switch, and that switch is an Open vSwitch bridge.
 
-    A single bridge needs no path computation, so the daemon can skip importing networkx. For this reason,
-    this module must import networkx only inside functions.
+    Such a topology does not need networkx. Import networkx only inside functions, so that it is not loaded in
+    this case.
     """
     return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
 
@@ -342,10 +340,10 @@ def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[st
 def _resolve_next_hops(
     hops: Mapping[Hop, str], meshes: Mapping[str, object], uplinks: Mapping[Hop, str]
 ) -> dict[Hop, str]:
-    """Rewrite a next-hop table so that every next hop is a bridge or an uplink.
+    """Replace overlays and LANs in a next-hop table, because a switch has no port for them.
 
-    If a next hop is an overlay, use the bridge at the far end of the tunnel. If a next hop is a physical LAN,
-    use the uplink to that LAN. This is necessary because a switch has no port for a whole overlay or LAN.
+    An overlay is replaced with the bridge at the far end of the tunnel. A LAN is replaced with the uplink to
+    that LAN.
     """
     return {
         (switch, destination): hops[hop, destination] if hop in meshes else uplinks.get((switch, hop), hop)
@@ -359,9 +357,9 @@ def _find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
 
 
 def _find_linux_bridge_neighbors(forest: nx.Graph) -> set[str]:
-    """Return the switches that are adjacent to a Linux bridge in the spanning forest.
+    """Return the neighbors of all Linux bridges in the spanning forest.
 
-    These switches act as gateways for the endpoints on the Linux bridges.
+    Traffic to the endpoints on a Linux bridge passes through these neighbors.
     """
     return {neighbor for name in _find_linux_bridges(forest, forest) for neighbor in forest.neighbors(name)}
 
@@ -417,8 +415,8 @@ def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
 def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:
     """Return the graph of the links that unicast frames may use.
 
-    The graph contains the broadcast tree, plus the direct links between Open vSwitch bridges. A direct link
-    is omitted if the spanning tree connects its two bridges through a physical LAN.
+    The graph is the broadcast tree plus shortcuts between Open vSwitch bridges. A shortcut may not bypass a
+    physical LAN in the spanning tree.
     """
     linux, part = _find_linux_bridges(graph, graph), split_forest_at_lans(forest)
     paths = _graph_type()()

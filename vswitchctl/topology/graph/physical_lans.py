@@ -1,10 +1,8 @@
 """Represent physical LANs as vertices in each network's graph.
 
-Several virtual switches can have uplinks to the same LAN. If a VM's frames entered the LAN through different
-uplinks, its MAC address would flap between the ports of the physical switches.
-
-To prevent this, unicast frames enter a LAN through the same uplink as broadcasts, which follow the spanning
-tree. Unicast frames may take shortcuts only between switches on the same side of the LAN.
+All frames of a VM must enter a LAN through the same uplink. Otherwise, the VM's MAC address would flap
+between physical switch ports. Unicast frames therefore use the same uplinks as broadcasts, even if a shorter
+path exists.
 """
 
 from __future__ import annotations
@@ -32,10 +30,8 @@ def is_lan(vertex: str) -> bool:
 def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> Lans:
     """Determine which uplinks lead to the same physical LAN, for each network.
 
-    Uplinks share a LAN if their `lan` keys are equal. Without that key, uplinks on different hosts are
-    assumed to share a LAN if they use the same VLAN tag for the network.
-
-    `attached[network]` maps each uplink to its switch.
+    An uplink's `lan` setting names its LAN. If the setting is missing, uplinks on different hosts are grouped
+    by the network's VLAN tag. `attached[network]` maps each uplink to its switch.
     """
     lans = defaultdict[str, dict[str, str]](dict)
     tagged = defaultdict[tuple[str, int], list[str]](list)
@@ -63,10 +59,7 @@ def networks_of(uplink: Uplink) -> Collection[str]:
 
 
 def split_forest_at_lans(forest: nx.Graph) -> Mapping[str, int]:
-    """Group the switches that the spanning forest connects without crossing a physical LAN.
-
-    Return a mapping from each switch to the number of its group.
-    """
+    """Split the spanning forest at its physical LANs, and map each switch to the number of its part."""
     without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx
 

@@ -1,7 +1,7 @@
-"""Reloads an edited YAML topology file, parsing only the changed ACLs or groups if possible.
+"""Reloads an edited YAML topology file quickly, by parsing only the changed ACLs or groups.
 
-The whole file is parsed if anything else changed, or if there is any error or warning. The reported errors
-and warnings are therefore always the same as for a full load.
+Any other edit causes a full load. An error or warning also causes a full load, so that the user always sees
+the same messages.
 """
 
 from __future__ import annotations
@@ -168,10 +168,9 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 def _replace_entries(
     known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Apply an edit to a mapping of ACLs or groups, and return the new mapping.
+    """Return a copy of the mapping `known`, with the entries in `before` replaced by those in `now`.
 
-    `known` is the whole mapping. `before` and `now` hold the old and the new entries of the edited part.
-    Unchanged entries keep their object identity.
+    If an entry's value has not changed, the old object is reused.
     """
     entries: dict[str, Any] = {}
     first = next(iter(before), None)

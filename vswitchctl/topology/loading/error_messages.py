@@ -228,10 +228,9 @@ def _explain_missing_kind(details: ErrorDetails) -> ErrorExplanation:
 
 
 _INSIDE_EXAMPLE: Final = "10.1.0.100"
-"""The private IP address that the error message for an invalid address range shows as an example.
+"""The example address in the error message for an invalid address range.
 
-A private address is a misleading example for a router's `nat` key. For that key, a hint that contains this
-address is replaced with NAT_REMEDY.
+This private address would be a misleading example for NAT, so NAT errors show NAT_REMEDY instead.
 """
 
 NAT_REMEDY: Final = (

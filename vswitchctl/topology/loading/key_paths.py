@@ -23,12 +23,10 @@ class Declarations(NamedTuple):
 
 
 def declarations_at(path: Path, *, has_kind: bool = True) -> Declarations:
-    """Return the pydantic fields and classes for a key path such as ('networks', 'web', 'mtu').
+    """Return the pydantic fields and classes for a key path, or an empty result for an unknown key.
 
-    List indexes may be omitted from the path. An unknown key gives an empty result.
-
-    pydantic's error paths include the kind of a node, such as 'vm' in ('nodes', 'web1', 'vm', 'host'). Pass
-    `has_kind=False` for a path without the kind.
+    By default, a node's kind must follow its name, as in pydantic's error path ('nodes', 'web1', 'vm',
+    'host'). Pass `has_kind=False` for ('nodes', 'web1', 'host'). List indexes are optional.
     """
     steps = list(path)
     keys: tuple[DeclaredKey, ...] = ()

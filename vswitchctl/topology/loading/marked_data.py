@@ -266,10 +266,10 @@ def place_of_source(source: str) -> Place:
 
 
 def place_in(sources: Mapping[str, str], topology: Topology, path: Path) -> Place:
-    """Return the file and line to report for a key path such as ('nodes', 'web1', 'host').
+    """Return the file and line for a key path such as ('nodes', 'web1', 'host').
 
-    `sources` records lines only for whole objects, such as nodes, links, ACL rules and routes. A key
-    therefore gets the line of the object that contains it.
+    The line is where the enclosing object (here 'web1') starts, because `sources` has no lines for individual
+    keys.
     """
     entity = entity_of(topology, path)
     match path:

@@ -150,8 +150,8 @@ def _find_misplaced_booleans(data: MarkedDict, place: Place) -> list[Finding]:
 def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> dict[Path, str]:
     """Suggest a fix for each key that is set to true or false but expects another type.
 
-    The function replaces the booleans with strings and validates the data again. The resulting errors reveal
-    the expected types. Keys that expect a string are omitted, because the user only has to add quotes.
+    To learn the expected types, the function turns the booleans into strings and reads pydantic's errors.
+    Keys that expect a string only need quotes, and get no suggestion here.
     """
     containers = [(_value_at(data, path[:-1]), path[-1], value) for path, value in booleans.items()]
     try:
@@ -174,10 +174,10 @@ def _suggest_boolean_fixes(data: MarkedDict, booleans: Mapping[Path, bool]) -> d
 
 
 def _hint_without_boolean(message: str, remedy: str) -> str:
-    """Return a hint for a key that is wrongly set to true or false.
+    """Return a hint for a key that is wrongly set to a boolean.
 
-    The hint is normally `remedy`. If `remedy` is empty or contains the word 'true' or 'false', the hint is
-    taken from `message` instead.
+    Use the suggested fix `remedy`, unless it is empty or mentions 'true' or 'false'. In that case, use the
+    error message.
     """
     if remedy and not re.search(r"\b(true|false)\b", remedy):
         return remedy
@@ -263,7 +263,7 @@ def _tenant_remedy(tenants: Any) -> str:
 def _validate_rest_of_node(
     details: ErrorDetails, misspelt: str | int, data: MarkedDict, place: Place
 ) -> list[Finding]:
-    """Validate a node as if its misspelled key 'kind' were correct, and return the remaining errors."""
+    """Return the other errors of a node in which the key 'kind' is misspelled."""
     kind = str(details["input"][misspelt])
     if kind not in NODE_KINDS:
         return []
@@ -285,8 +285,8 @@ def _remove_malformed_parts(
 ) -> tuple[MarkedDict, list[int]]:
     """Remove malformed entries and unknown keys from a parsed file, so that validation can continue.
 
-    The name of each removed entry, such as 'nodes/web1', is added to the set `broken`. Return the remaining
-    data, and the original list index of each remaining link.
+    Removed entries, such as 'nodes/web1', are recorded in the set `broken`. Return the remaining data and the
+    original indexes of its links.
     """
     removed_paths: set[Path] = set()
     for error in details:

@@ -25,14 +25,11 @@ def load_node(
 ) -> tuple[NodeDocument, str]:
     """Load the node `name` from a file, and return the node with its 'file:line' location.
 
-    The file may contain a whole topology or a single node. A single node is written at the top level or under
-    the key `node`. Links are always under the top-level key `links`.
+    The file may contain a whole topology or just the node. If the file defines no tenant, `stored_tenants()`
+    supplies the tenants from the database.
 
-    `stored_tenants` is a function that returns the tenants in the database. It is used if the file defines no
-    tenant.
-
-    Raise InvalidTopology if the node is malformed. The daemon checks later whether the node fits the rest of
-    the topology.
+    Raise InvalidTopology if the node is malformed. The daemon checks later for conflicts with the rest of the
+    topology.
     """
     source = read_source(path)
     data, links = _extract_node_and_links(source.data, name)

@@ -21,11 +21,10 @@ SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
 def load_entry(path: FilePath, section: Literal["acls", "groups"], name: str) -> PolicyChange:
-    """Load the ACL or group `name` from a file.
+    """Load the ACL or group `name` from a file. Raise InvalidTopology if it is malformed.
 
-    The file may contain a whole topology, only the ACL (a list of rules) or only the group (a mapping). Raise
-    InvalidTopology with all structural errors. The daemon runs the semantic checks later, because they need
-    the rest of the topology.
+    The file may contain a whole topology or just that ACL or group. Checks that need the rest of the topology
+    run later, in the daemon.
     """
     source = read_source(path)
     data = _extract_entry(source.data, section, name)

@@ -64,8 +64,8 @@ class SourceLocator:
     def _remedy(self, issue: Issue) -> str:
         """Return the suggested fix for a validation issue, adapted to the syntax of the user's file.
 
-        The advice to add an `address` to a host does not work for the list syntax 'hosts: [hv1, hv2]'. In
-        that case, advise the user to write the hosts as a mapping.
+        For example, the list 'hosts: [hv1, hv2]' cannot hold addresses. If a host lacks an address, the fix
+        is to rewrite the list as a mapping.
         """
         is_listed = not isinstance(self._expansion.written.get("hosts"), Mapping)
         if is_listed and len(issue.path) == 2 and issue.path[0] == "hosts" and "'address:'" in issue.remedy:

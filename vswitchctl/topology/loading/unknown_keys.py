@@ -68,7 +68,7 @@ _HINTS: Final[Mapping[tuple[type[BaseModel] | None, str], str]] = {
     (Group, "tenant"): "remove the key, because a group belongs to the tenant of its members",
     **{(model, "hosts"): _NODE_HOSTS for model in NODE_KINDS.values() if "host" in model.model_fields},
 }
-"""The suggested fixes for keys that users know from other programs or write in the wrong place."""
+"""The suggested fixes for common wrong keys, such as misplaced keys or keys from other programs."""
 
 
 def keys_at(loc: Path) -> tuple[str, ...] | None:

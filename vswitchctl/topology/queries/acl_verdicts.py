@@ -1,8 +1,7 @@
-"""Predict whether ACLs allow the first packet of a connection and its reply, and by which rule.
+"""Predict which ACL rule allows or denies the first packet of a connection, and the reply.
 
-For speed, addresses are matched with bit masks. Each set of remote addresses in a rule, such as a subnet or a
-group, is assigned one bit. The mask of an IP address is computed once, and shows which sets contain the
-address.
+For speed, each subnet or address group in the rules is assigned one bit. An IP address is converted once to a
+mask with the bits of all subnets and groups that contain it.
 """
 
 from __future__ import annotations
@@ -85,8 +84,8 @@ def parse_ip_address(address: str) -> tuple[int, int]:
 class _Rule(NamedTuple):
     """An ACL rule, preprocessed for fast matching.
 
-    `peer` is a bit flag that stands for the rule's remote subnet or address group, or 0 for any address.
-    `versions` lists the IP versions that the rule can match.
+    `peer` is the bit assigned to the rule's remote subnet or address group. If `peer` is 0, the rule matches
+    any address. `versions` holds IP versions (4 or 6).
     """
 
     acl: str
@@ -182,8 +181,8 @@ class Rulings:
     def _subnets(self, peer: Peer) -> Iterator[str]:
         """Yield the remote subnets and IP addresses that an ACL rule matches.
 
-        Interfaces without an IP address yield nothing. The rule matches them by MAC address, but this module
-        does not simulate their IP traffic.
+        A rule can also match an interface that has only a MAC address. This module does not simulate that
+        case.
         """
         topology = self._topology
         if peer.cidr is not None:
@@ -206,8 +205,7 @@ def _evaluate_rules(
 ) -> Ruling:
     """Return whether the ACL rules allow one packet. `back` is true if the packet is a reply.
 
-    If the first matching rule is stateless, that rule always decides. Otherwise, replies on a tracked
-    connection are allowed.
+    A reply on a tracked connection is allowed, unless the first matching rule is a stateless deny rule.
     """
     if not traffic.version:
         return Ruling(not rules)

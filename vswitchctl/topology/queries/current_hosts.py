@@ -1,7 +1,7 @@
 """Find the current hosts of the VMs and namespaces that have migrated.
 
-A migration counts only if its source host has recorded it. This prevents a compromised host from redirecting
-the traffic of other hosts' VMs to itself.
+Only the source host is trusted to report a migration. Otherwise, a compromised host could steal a VM's
+traffic by claiming that the VM had moved there.
 """
 
 from __future__ import annotations
@@ -109,10 +109,10 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
 
 
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
-    """Return the host on which a VM or namespace runs now, based on the recorded migrations.
+    """Follow the recorded migrations of a VM or namespace, and return its current host.
 
-    `home` is the host in the topology file, and `base` is the bridge in that file. A migration is ignored if
-    the VM or namespace never ran on its source host.
+    The topology file places it on the host `home` and the bridge `base`. Migrations from hosts on which it
+    never ran are ignored.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     if not valid:
@@ -177,12 +177,10 @@ def find_destination_hosts(topology: Topology, node: str) -> frozenset[str]:
 
 
 def expected(topology: Topology, here: Topology, host: str) -> tuple[Topology, frozenset[str]]:
-    """Extend this host's part of a topology with all VMs that could migrate to this host.
+    """Add the VMs that could migrate to this host to `here`, the host's own part of the topology.
 
-    The daemon can then prepare a switch port as soon as an incoming VM's TAP device appears. The port carries
-    no traffic until the VM runs on this host.
-
-    Return the extended topology and the names of the added interfaces.
+    This lets the daemon prepare a VM's switch port during the migration. The port carries no traffic until
+    the VM arrives. Return the extended topology and the names of the added interfaces.
     """
     if host not in topology.hosts:
         return here, frozenset()

@@ -11,12 +11,10 @@ from vswitchctl.topology.members import choose_member_bridge
 
 
 def list_desired_libvirt_networks(host: str, *stored: Stored) -> dict[Owner, ManagedLibvirtNetwork]:
-    """Return the libvirt networks that a host should have, keyed by topology and network.
+    """Return the libvirt networks of all topologies that have a bridge on the host.
 
-    Topologies without a bridge on the host are skipped.
-
-    If two networks have the same libvirt name, only the first is returned. `intent/allocation.py` normally
-    prevents such duplicates.
+    If two networks have the same libvirt name, the first wins. `intent/allocation.py` normally prevents such
+    duplicates.
     """
     networks, used_names = dict[Owner, ManagedLibvirtNetwork](), set[str]()
     for entry in sorted(stored, key=lambda entry: entry.topology.name):

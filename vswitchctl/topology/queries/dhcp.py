@@ -53,7 +53,7 @@ class Reservation(NamedTuple):
 class ServiceAddress(NamedTuple):
     """The address of the DHCP and DNS service in one subnet.
 
-    `routed` is true if the service shares its address with the virtual router, which the switch implements.
+    `routed` is true if the address is also the address of the subnet's virtual router.
     """
 
     address: AnyAddress
@@ -139,8 +139,8 @@ def service_addresses(topology: Topology, name: str) -> tuple[ServiceAddress, ..
 def client_routers(topology: Topology, name: str) -> dict[AnyNetwork, AnyAddress | None]:
     """Return the default gateway that DHCP announces in each IPv4 subnet of a network.
 
-    The gateway is the subnet's virtual router if there is one, and otherwise the setting `dhcp.gateway` or
-    None. A NAT router acts as a gateway only for its inside networks.
+    Use the subnet's virtual router, and fall back to the setting `dhcp.gateway`. A NAT router is never
+    announced in its external network.
     """
     options = topology.networks[name].dhcp or Dhcp()
     external_gateways = [ip_address(options.gateway)] if options.gateway else []

@@ -1,8 +1,7 @@
 """Query the NAT settings of a topology, such as external addresses and their internal targets.
 
-A NAT router names its external network with the key `outside`. The code calls this the outside or outer
-network. Several routers can share that network, even if their internal subnets overlap. An inbound packet
-goes to the router that owns its destination address.
+In this module, "outside" and "outer" both refer to a NAT router's external network. Several routers can share
+that network, even if their internal subnets overlap.
 """
 
 from __future__ import annotations
@@ -43,10 +42,9 @@ _cached_outer_networks = Latest(_routers_by_outer_network)
 
 
 def outer_ranges(router: Router) -> Iterator[tuple[Range, str]]:
-    """Yield each range of outside addresses that a router uses for NAT.
+    """Yield (address range, setting) for the external addresses that a router uses for NAT.
 
-    Each range is paired with its key in the topology file: 'nat', 'floating' or 'forwards'. The address of a
-    port forward may appear more than once.
+    The setting is 'nat', 'floating' or 'forwards'. The same address can occur more than once.
     """
     if router.nat is not None:
         yield pool_range(router.nat), "nat"
@@ -147,9 +145,9 @@ def find_floating_ips_without_forwards(topology: Topology, router: Router) -> di
 
 
 def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
-    """Return whether a NAT router has an external next hop that is a VM or a namespace.
+    """Return whether a NAT router sends outbound traffic via a VM or namespace, such as a firewall.
 
-    For example, the next hop may be a firewall VM. In that case, the VM's bridge performs the NAT.
+    If so, NAT takes place on the bridge of that VM or namespace.
     """
     next_hops = {route.via for route in router.routes}
     return any(

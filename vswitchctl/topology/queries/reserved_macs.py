@@ -1,9 +1,8 @@
-"""List the reserved MAC addresses of a network, which no endpoint may use.
+"""List the MAC addresses that are reserved for a network's gateways, DHCP service and next hops.
 
-These addresses belong to gateways, the DHCP service and next hops. An endpoint with a reserved address would
-receive their packets, or would cause conflicting OpenFlow flows.
+If an endpoint used one of these addresses, it would intercept traffic or cause conflicting flows.
 
-If you add a kind of MAC address to `model/document/derived_macs.py`, add it here as well.
+Keep this module in sync with `model/document/derived_macs.py`.
 """
 
 from __future__ import annotations

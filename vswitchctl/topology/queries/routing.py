@@ -51,18 +51,18 @@ _cached_router_names = Latest(_router_names)
 
 
 def outer_router(network: str) -> str:
-    """Return the name of the implicit router that handles the external network of NAT routers.
+    """Return the name of the router that vswitchctl generates for an external NAT network.
 
-    The name contains a space, so it cannot collide with a router name in the topology file.
+    The name contains a space, so it cannot collide with a user-defined name.
     """
     return f"outside {network}"
 
 
 def all_routers(topology: Topology) -> dict[str, Router]:
-    """Return the declared routers, plus one implicit router for each external NAT network.
+    """Return the user's routers, plus one generated router for each external NAT network.
 
-    Several NAT routers can share an external network. The implicit router passes each inbound packet to the
-    NAT router that owns the destination address.
+    Several NAT routers can share an external network. The generated router distributes inbound packets to
+    them by destination address.
     """
     outside = dict.fromkeys(router.outside for router in topology.routers.values() if router.outside)
     outer = {
@@ -180,11 +180,10 @@ def uplinks_of(topology: Topology, network: str) -> list[str]:
 
 
 def default_gateways(topology: Topology, node: Namespace) -> Iterator[tuple[str, str, str]]:
-    """Yield the implicit default routes of a namespace as (interface, '0.0.0.0/0' or '::/0', gateway).
+    """Yield the automatic default routes of a namespace as (interface, destination, gateway).
 
-    For each IP version, the route uses the first interface that has a gateway in its subnet. An IP version is
-    skipped if the file declares a default route for that version. A namespace with `default_route: false`
-    gets no implicit routes.
+    Each IP version gets one route, through the first interface that has a gateway. An explicit default route
+    replaces the automatic route. The setting `default_route: false` disables automatic routes.
     """
     routed_versions = {
         ip_network(route.to).version for route in node.routes if _subnet(route.to).prefixlen == 0

@@ -1,10 +1,8 @@
-"""Reduce a topology to the networks, nodes, ACLs and other objects that belong to one tenant.
+"""Filter a topology down to the networks, nodes, ACLs and other objects of one tenant.
 
-Shared infrastructure is omitted: Open vSwitch bridges, uplinks and the links between them.
-
-Shared ACLs are omitted too, because their counters would reveal the traffic of other tenants.
-
-An address group is included if it contains only the tenant's interfaces and only the tenant's ACLs use it.
+Shared objects, such as Open vSwitch bridges and uplinks, are hidden. Shared ACLs are hidden because their
+counters would reveal other tenants' traffic. An address group is shown only if its interfaces and the ACLs
+that use it all belong to the tenant.
 """
 
 from __future__ import annotations

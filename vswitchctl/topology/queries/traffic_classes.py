@@ -132,9 +132,9 @@ def spans(ports: Iterable[int | str]) -> frozenset[Span]:
 
 
 def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, tuple[Span, ...]]]:
-    """Group the ports that match the same ACL rules, and yield (name, sample port, port ranges).
+    """Split the port numbers into groups that the ACL rules treat alike.
 
-    The last group contains the ports that appear in no rule.
+    Yield (name, sample port, port ranges) for each group. Ports that no rule mentions form the last group.
     """
     port_lists = list(dict.fromkeys(spans(rule.ports) for rule in rules if rule.ports))
     cuts = {0, PORT_MAX + 1}

@@ -1,7 +1,7 @@
 """Find the virtual IPs (VRRP, keepalived) in the routed networks of a topology.
 
-A virtual IP moves between interfaces on failover. Each interface that may use the address lists it under the
-key `allowed`. Routers use ARP and neighbor discovery to learn which interface currently has the address.
+An interface may take over a virtual IP if its `allowed` setting lists the address. Routers find the current
+holder with ARP and neighbor discovery.
 """
 
 from __future__ import annotations
@@ -16,10 +16,9 @@ from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, rout
 
 
 def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
-    """Yield (network name, prefix) for the extra addresses that are listed under `allowed` keys.
+    """Yield (network name, prefix) for each address in an interface's or port group's `allowed` list.
 
-    Both interfaces and port groups have this key. Empty port groups count too, because a route may use one of
-    their addresses before any VM joins.
+    Port groups without VMs are included, because a route may already point to one of their addresses.
     """
     lists = [
         (interface.network, interface.allowed)
@@ -64,8 +63,8 @@ def intersect_with_subnets(addresses: AnyNetwork, subnets: Collection[AnyNetwork
 def possible_holders(topology: Topology, network: str, address: str) -> tuple[str, ...]:
     """Return the interfaces between which a virtual IP can move on failover.
 
-    These interfaces list the address under their key `ip` or `allowed`. The result is empty if there is no
-    standby interface, that is, none that lists the address only under `allowed`.
+    The result is empty unless there is a standby interface. A standby has the address in its `allowed`
+    setting, but not in its `ip` setting.
     """
     wanted = ip_address(address)
     declaring, allowed = set[str](), set[str]()

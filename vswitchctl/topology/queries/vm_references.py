@@ -1,9 +1,8 @@
 """Find the NICs of the libvirt VMs that ACLs, groups and NAT rules refer to.
 
-A topology file can refer to VMs by port group or by name. For example, 'web/web1' means the VM 'web1' in the
-network 'web'. The VM does not have to exist yet.
+For example, 'web/web1' means the VM 'web1' in the network 'web'. The VM need not exist yet.
 
-The lookups use only the topology, to which `topology/members.py` has added the NICs from libvirt.
+This module does not query libvirt. It relies on `topology/members.py` to add libvirt's NICs to the topology.
 """
 
 from __future__ import annotations
@@ -27,8 +26,8 @@ _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}
 class JoinedInterface(Interface):
     """A VM interface that is configured in libvirt instead of the topology file.
 
-    `held_name` is the VM's name in libvirt, or '' if another VM already uses that name. This class never
-    appears in files or API responses.
+    `held_name` is the VM's libvirt name. It is empty if another VM has already claimed that name. The class
+    is for internal use only.
     """
 
     portgroup: str
@@ -81,8 +80,8 @@ def split_reference_port(text: str) -> tuple[str, int] | None:
 def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[str, str], list[Member]]:
     """Group the NICs of libvirt VMs by (network, VM name).
 
-    If several VMs share a name, the VM that takes precedence comes first in the list. If `hosts` is not
-    empty, only the NICs on those hosts are included.
+    If several VMs have the same name, the VM that owns the name is listed first. `hosts` is an optional
+    filter.
     """
     by_name = defaultdict[tuple[str, str], list[Member]](list)
     for member in sorted(effective(members), key=lambda member: member.name_rank):
@@ -92,9 +91,9 @@ def claimants(members: Iterable[Member], hosts: Collection[str]) -> dict[tuple[s
 
 
 def vm_references(document: Topology, members: Iterable[Member]) -> tuple[VmReference, ...]:
-    """Resolve the VM references in a topology, such as 'web/web1', to the matching libvirt VMs.
+    """Find the libvirt VMs that match the references in a topology, such as 'web/web1'.
 
-    A reference is omitted if its only match is a VM that the topology file declares.
+    Skip references that match only a VM from the topology file.
     """
     users = defaultdict[tuple[str, str], dict[str, None]](dict)
     for entity, text in named_endpoints(document):
@@ -133,10 +132,9 @@ def named_endpoints(document: Topology) -> Iterator[tuple[str, str]]:
 
 
 class _Index(NamedTuple):
-    """An index that finds the interfaces of VMs by VM name or by port group.
+    """An index of VM interfaces, by (network, VM name) and by 'NETWORK/PORTGROUP'.
 
-    The keys of `by_name` are pairs (network, VM name). The keys of `by_portgroup` have the form
-    'NETWORK/PORTGROUP'. Only NICs that are configured in libvirt have a port group.
+    Interfaces from the topology file have no port group, so they are indexed only by name.
     """
 
     by_name: Mapping[tuple[str, str], list[str]]
@@ -161,11 +159,10 @@ _index: Final = Latest(_build_index)
 
 
 def named_ends(topology: Topology, text: str) -> tuple[str, ...]:
-    """Return the interfaces that a name in a group or an ACL rule refers to.
+    """Resolve a name from a group or an ACL rule to interfaces.
 
-    `NETWORK/DOMAIN` refers to all NICs that a VM has in the network. NICs from the topology file come first,
-    and the rest follow in the order in which they joined the network. Any other text is the name of a single
-    interface.
+    A name such as 'web/web1' gives all NICs of the VM 'web1' in the network 'web'. NICs from the topology
+    file come first, then the others from oldest to newest. A plain interface name is returned unchanged.
     """
     name = parse_reference(text)
     if name is None:

@@ -1,8 +1,7 @@
 """Expand the shorthand syntax of a topology file. For example, `bridge: br0` becomes a link.
 
-The expansion runs before validation, because the pydantic models do not accept shorthand. The input is never
-modified, because YAML aliases share their data. Each generated value gets the line number of the shorthand
-that produced it.
+This step runs before validation, which accepts only the full syntax. It works on a copy, because changing a
+value in place would also change its YAML aliases. Generated values keep the shorthand's line number.
 """
 
 from __future__ import annotations

@@ -44,8 +44,8 @@ def copy_of(mapping: MarkedDict) -> MarkedDict:
 class Expansion:
     """A topology document whose shorthand syntax is being expanded.
 
-    `data` is the expanded document. `broken` names the entries that could not be expanded, such as 'hosts/*'
-    for all hosts. Validation skips these entries to avoid follow-up errors.
+    `data` holds the result. `broken` lists the entries that failed to expand, so that validation does not
+    report them again. The entry 'hosts/*' means all hosts.
     """
 
     def __init__(self, written: MarkedDict) -> None:

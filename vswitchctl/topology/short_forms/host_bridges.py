@@ -26,7 +26,7 @@ MAX_PREFIX_LENGTH: Final = 8
 MAX_HOST_LINKS: Final = 10_000
 """The maximum number of links that the `hosts` shorthand may generate in one topology."""
 MAX_UPLINK_VLANS: Final = 250_000
-"""The `hosts` shorthand may generate at most this many VLANs, summed over all uplinks."""
+"""The limit on the total number of VLANs on all uplinks that are generated from `hosts` lists."""
 
 _HASH_LENGTH: Final = 6
 
@@ -34,9 +34,8 @@ _HASH_LENGTH: Final = 6
 def bridge_name(host: str, prefix: str = DEFAULT_PREFIX) -> str:
     """Return the name of the bridge that is generated for a host, such as 'br-hv1'.
 
-    The result depends only on the arguments. A name that is too long for a Linux device is truncated and ends
-    with a hash of the host's name. Deployed topologies contain these names, so the algorithm must never
-    change.
+    A name that is too long for Linux is truncated and gets a hash suffix. Never change this algorithm,
+    because existing deployments depend on the names.
     """
     name = prefix + host
     if len(name) <= IFNAME_MAX:
@@ -54,7 +53,7 @@ class HostBridges:
         hosts = expansion.data.get("hosts")
         self.hosts: Mapping[str, object] = hosts if isinstance(hosts, MarkedDict) else {}
         self.incomplete = "hosts/*" in expansion.broken or not isinstance(hosts, MarkedDict | None)
-        """True if some generated bridges may be missing because of an error in the topology file."""
+        """True if an error in the topology file may have prevented some bridges from being generated."""
         self.added = defaultdict[str, dict[str, MarkedDict]](dict)
         """Maps each LAN or overlay to the bridges that were generated from its `hosts` list."""
         self._nodes = dict(expansion.entries("nodes"))
@@ -77,7 +76,7 @@ class HostBridges:
         """Return the host's candidate bridges for a link to a LAN or overlay. Create a bridge if needed."""
         label = host or self._expansion.data.get("name")
         if not is_name(label):
-            self.incomplete = True  # Add no bridge for an invalid name, which is reported later.
+            self.incomplete = True  # Validation reports the invalid name later.
             return []
         name = bridge_name(label, prefix or DEFAULT_PREFIX)
         if self._host_of.get(name) != host:
@@ -97,7 +96,7 @@ class HostBridges:
         self.incomplete = True
         other_host = self._host_of.get(name)
         if other_host == HOME:
-            return  # The conflicting bridge only lacks a `host` key, which a later check reports.
+            return  # Validation will report that the other bridge has no `host` key.
         owner = f"a bridge of host {shown(other_host)}" if other_host else "another node"
         message = (
             f"cannot add the bridge '{name}' for {_describe_host(host)}, because the name is already used by "
@@ -186,9 +185,9 @@ def _describe_host(host: str) -> str:
 
 
 def _count_vlans(node: MarkedDict) -> int:
-    """Return how much one uplink to this LAN counts towards the limit MAX_UPLINK_VLANS.
+    """Return the number of VLANs on a LAN's uplink, to enforce the limit MAX_UPLINK_VLANS.
 
-    The result is the number of VLANs. A bond with N interfaces adds N - 1.
+    In a bond, each interface after the first counts as one extra VLAN.
     """
     trunk, interface = node.get("trunk"), node.get("interface")
     bonded = len(interface) - 1 if isinstance(interface, list) and interface else 0
@@ -245,7 +244,7 @@ def _read_hosts(expansion: Expansion, name: str, node: MarkedDict, bridges: Host
     origin = Origin(("nodes", name, "hosts"), node.places["hosts"])
     hosts: dict[str, Origin] | None = None
     if not is_name(name) or (bridges.incomplete and not bridges.hosts):
-        pass  # Skip the node if its name or the `hosts` section is invalid. Both are reported elsewhere.
+        pass  # Other checks report an invalid node name or an invalid `hosts` section.
     elif value == ALL:
         hosts = dict.fromkeys(bridges.hosts or (HOME,), origin)
     elif isinstance(value, MarkedList | str):

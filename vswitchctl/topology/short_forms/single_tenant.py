@@ -14,8 +14,8 @@ _PLACEHOLDER: Final = "unnamed"
 def imply_tenant(expansion: Expansion, *, partial: bool) -> None:
     """Fill in the missing `tenant` keys if the file has only one tenant.
 
-    If the file has no tenants, first create a tenant with the topology's name. That step is skipped if
-    `partial` is true, because a topology fragment has no name.
+    A file without tenants gets a tenant that is named after the topology. This does not apply to a fragment
+    (`partial=True`), which has no topology name.
     """
     owned = [
         (section, name, entry)
