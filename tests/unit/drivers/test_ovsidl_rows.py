@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from random import Random
 from typing import Any
 from uuid import UUID
 
 import pytest
 from ovs.db import idl
 
+from tests.support.call_counts import calls
 from vswitchctl.drivers.ovsdb.replica_schema import idl_schema
 from vswitchctl.drivers.ovsidl.rows import MAX_EAGER_SET_SIZE, QuickParser, QuickRow, read_columns
 
@@ -226,3 +228,30 @@ def test_a_large_set_is_read_when_it_is_asked_for(modified: bool, quick_rows: Ca
     if modified:
         quick._Idl__parse_update({"Port": {PORT: {"modify": {"trunks": 0}}}}, idl.OVSDB_UPDATE3)
     assert row.trunks == tags[modified:]
+
+
+def _change_interfaces(kind: str, numbers: Iterable[int]) -> dict[str, Any]:
+    references = [["uuid", str(UUID(int=number))] for number in numbers]
+    return {"Port": {PORT: {kind: {"interfaces": ["set", references]}}}}
+
+
+def test_a_set_of_references_changes_as_in_ovs(quick_rows: Callable[[], None]) -> None:
+    random = Random(1)
+    updates = [_change_interfaces("initial", range(1, 20))]
+    updates += [_change_interfaces("modify", random.sample(range(2, 40), 5)) for _ in range(30)]
+    own = replica(idl.Idl, *updates).tables["Port"].rows[UUID(PORT)]._data["interfaces"]
+    quick_rows()
+    quick = replica(Quick, *updates).tables["Port"].rows[UUID(PORT)]._data["interfaces"]
+    assert quick == own
+    assert quick.to_json() == own.to_json()
+
+
+def test_one_more_reference_does_not_convert_the_other_references(quick_rows: Callable[[], None]) -> None:
+    def count_calls(size: int) -> int:
+        quick = replica(
+            Quick, _change_interfaces("initial", range(2, size)), _change_interfaces("modify", [1])
+        )
+        return calls(lambda: quick._Idl__parse_update(_change_interfaces("modify", [9]), idl.OVSDB_UPDATE3))
+
+    quick_rows()
+    assert count_calls(2000) < 1.3 * count_calls(20)

@@ -2,7 +2,7 @@
 
 from vswitchctl.drivers.ovsidl.jsonrpc import adopt
 from vswitchctl.drivers.ovsidl.poll import Poll, use_poll
-from vswitchctl.drivers.ovsidl.rows import QuickParser, read_columns, use_quick_rows
+from vswitchctl.drivers.ovsidl.rows import QuickParser, read_columns, read_references, use_quick_rows
 from vswitchctl.drivers.ovsidl.tls import CERTIFICATE_REMEDY, Identity
 
 __all__ = [
@@ -12,6 +12,7 @@ __all__ = [
     "QuickParser",
     "adopt",
     "read_columns",
+    "read_references",
     "use_poll",
     "use_quick_rows",
 ]

@@ -18,6 +18,8 @@ from ovs.db import error, idl
 from ovs.db.data import Atom, Datum
 from ovs.db.types import BooleanType, IntegerType, StringType, UuidType
 
+from vswitchctl.drivers.ovsidl.uuid_set import UuidSet
+
 LOG = logging.getLogger(__name__)
 
 _Columns: Any = getattr(idl, "ColumnDefaultDict", dict)
@@ -107,6 +109,8 @@ class PlainColumns(_Columns):  # type: ignore[misc]
 
 
 def _from_datum(datum: Datum) -> Any:
+    if isinstance(datum, UuidSet):
+        return datum.uuids
     kind, values = datum.type, datum.values
     if kind.is_map():
         return {key.value: value.value for key, value in values.items()}
@@ -120,6 +124,8 @@ def _to_datum(kind: Any, value: Any) -> Datum:
     if kind.is_map():
         value_type = kind.value.type
         return Datum(kind, {Atom(key_type, item): Atom(value_type, mapped) for item, mapped in value.items()})
+    if key_type is UuidType and kind.n_max > 1:
+        return UuidSet(kind, value)
     return Datum(
         kind, dict.fromkeys(Atom(key_type, item) for item in ((value,) if kind.is_scalar() else value))
     )
@@ -217,6 +223,12 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
         kind = type(value)
         values[name] = list(value) if kind is tuple else dict(value) if kind is dict else value
     return values
+
+
+def read_references(row: Any, name: str) -> Iterable[UUID]:
+    """Return the sorted UUIDs in a set of references, which may include rows that the client lacks."""
+    data = _committed_columns(row)
+    return [child.uuid for child in getattr(row, name)] if data is None else tuple(data.plain(name))
 
 
 def _reference(value: Any) -> Any:
