@@ -7,7 +7,7 @@ changes.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import count, takewhile
 
@@ -23,10 +23,11 @@ from vswitchctl.intent.allocation import (
     claims,
 )
 from vswitchctl.intent.device_claims import Claims, check_claims
-from vswitchctl.intent.row_decoding import refuse_unknown_keys, sources_of
+from vswitchctl.intent.row_decoding import refuse_unknown_keys
 from vswitchctl.intent.rows import (
     INTERFACES,
     NETWORKS,
+    NODE_COLUMNS,
     POSITION_STRIDE,
     Key,
     Part,
@@ -39,6 +40,7 @@ from vswitchctl.intent.rows import (
     without_child,
     zones_of,
 )
+from vswitchctl.intent.shared_rows import to_shared_part
 from vswitchctl.intent.tables import ACL, CLAIM, CLAIMS, TOPOLOGY, ChildColumn, Value
 from vswitchctl.model.document.node_change import is_of, links_at
 from vswitchctl.model.meter import NUMBERS
@@ -52,8 +54,6 @@ from vswitchctl.topology.object_reuse import POLICY_SECTIONS
 from vswitchctl.topology.single_node import reduce_to_endpoints
 
 COLUMNS = {held.column: held for held in TOPOLOGY.holds}
-NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
-"""The column of the database table Topology that lists each kind of node, such as bridges or VMs."""
 
 
 def rebuild_rows(
@@ -63,11 +63,16 @@ def rebuild_rows(
     sources: Mapping[str, str],
     host: str,
     others: Claims,
+    *,
+    reuse: bool = False,
 ) -> tuple[Part, Stored]:
     """Build all database rows of a topology, and allocate its VLAN tags, zones, VNIs and meters.
 
     Return the rows and the `Stored` topology, whose version number the caller must set. Raise Conflict or
     InvalidTopology if the topology cannot be stored.
+
+    Pass `reuse=True` if all columns of `old_rows` are filled in. Unchanged nodes and links are then not
+    encoded again.
     """
     home = (old_rows.columns["home"] if old_rows is not None else "") or host
     check_claims(topology, home, others)
@@ -78,9 +83,13 @@ def rebuild_rows(
     places = allocate_rules(topology, before)
     if old_rows is not None:
         refuse_unknown_keys(old_rows)
-    rows = to_part(topology, sources, tags, home, old_rows, zones, meters, vnis, places)
+    after = Stored(topology, 0, tags, sources, zones, meters, vnis, home, places=places)
+    if reuse and old_rows is not None:
+        rows = to_shared_part(after, old_rows)
+    else:
+        rows = to_part(topology, sources, tags, home, old_rows, zones, meters, vnis, places)
     check_storable_strings(rows)
-    return rows, Stored(topology, 0, tags, sources_of(rows), zones, meters, vnis, home, places=places)
+    return rows, after
 
 
 def _network_numbers(rows: Part | None, column: str) -> dict[str, int]:
@@ -297,13 +306,22 @@ def check_storable_strings(part: Part) -> None:
             f"{row.table.name} '{row.columns.get('name', '')}': the field '{column}' contains the "
             f"character {character!r}, which the intent database cannot store; remove the character"
         )
-        for row in part.walk()
+        for row in _new_rows(part)
         for column, value in row.columns.items()
         if value and value.__class__ is not int
         for character in _unstorable_characters(value)
     )
     if errors:
         raise InvalidTopology(errors)
+
+
+def _new_rows(part: Part) -> Iterator[Part]:
+    """Yield a row and all rows nested under it, except for the rows that came from the database."""
+    yield part
+    for children in part.parts.values():
+        for child in children.values():
+            if child.row is None:
+                yield from _new_rows(child)
 
 
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")

@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, cast
 from uuid import UUID
 
-from vswitchctl.drivers.ovsidl import read_columns
+from vswitchctl.drivers.ovsidl import read_columns, read_references
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentIdl
 from vswitchctl.intent.history_rows import StoredHistory, read_history
@@ -345,12 +345,16 @@ class _RowRefresher:
     def part(self, part: Part) -> Part:
         uuid = cast(UUID, part.row)
         row, changed = self.tables[part.table.name].rows[uuid], self.touched.get(uuid) or set()
-        columns = part.columns | {name: getattr(row, name) for name in changed & set(part.table.every_column)}
+        columns = part.columns | {
+            name: getattr(row, name) for name in changed.intersection(_columns(part.table))
+        }
         parts = dict(part.parts)
         for column, table in child_columns(part.table).items():
             keys = self.stale.get(uuid, {}).get(column, set())
             if column in changed:
-                parts[column] = self._reload_child_list(part, column, table, getattr(row, column), keys)
+                parts[column] = self._reload_child_list(
+                    part, column, table, read_references(row, column), keys
+                )
             elif keys:
                 parts[column] = self._refresh_children(part, column, table, keys)
         return part.renewed(columns, parts)
@@ -369,19 +373,24 @@ class _RowRefresher:
         )
 
     def _reload_child_list(
-        self, part: Part, column: str, table: Table, rows: list[Any], keys: set[Key]
+        self, part: Part, column: str, table: Table, uuids: Iterable[UUID], keys: set[Key]
     ) -> dict[Key, Part]:
         """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
         # Use integers as keys, because looking up a UUID object takes ten times as long.
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
         children = []
-        for row in rows:
-            key, child = cached.pop(row.uuid.int, (None, None))
+        rows = self.tables[table.name].rows
+        # A table can be empty despite the references, because most replicas receive no claims.
+        for uuid in uuids if rows else ():
+            key, child = cached.get(uuid.int, (None, None))
+            if (child is None or key in keys) and uuid not in rows:
+                continue
             if child is None:
-                child = read_part(table, row)
+                child = read_part(table, rows[uuid])
                 _index_descendants(child, self.places)
-            elif key in keys:
-                child = self.part(child)
+            else:
+                del cached[uuid.int]
+                child = self.part(child) if key in keys else child
             children.append(child)
         for _, removed in cached.values():
             for descendant in removed.walk():

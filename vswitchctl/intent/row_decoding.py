@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.extra_keys import merge_extra_keys
+from vswitchctl.intent.line_shifts import LineShifts, valid_shifts_text
 from vswitchctl.intent.port_group_dhcp import unpack_group_settings
 from vswitchctl.intent.rows import ACLS, NETWORKS, RULES, Key, Part, held_attributes, meters_of, zones_of
 from vswitchctl.intent.tables import (
@@ -152,6 +153,26 @@ def sources_of(root: Part) -> Mapping[str, str]:
 
     Objects with an unknown location are omitted.
     """
+    stored, text = row_sources(root), valid_shifts_text(root.columns)
+    if not text:
+        return stored
+    shifts = root.work_out("line shifts", LineShifts.decode, text)
+    return ChainMap(
+        *(
+            root.work_out(f"shifted sources {index}", _shift_sources, sources, shifts)
+            for index, sources in enumerate(stored.maps)
+        )
+    )
+
+
+def _shift_sources(sources: dict[str, str], shifts: LineShifts) -> dict[str, str]:
+    sections = tuple(shifts.ranges)
+    moved = {path: shifts.current(path, line) for path, line in sources.items() if path.startswith(sections)}
+    return sources | moved if moved else sources
+
+
+def row_sources(root: Part) -> ChainMap[str, str]:
+    """Return the 'file:line' that each row contains, without the corrections of `line_shifts.py`."""
     root_source = {"topology": root.columns["source"]} if root.columns.get("source") else {}
     child_sources = (
         root.work_out(f"sources of {held.column}", _section_sources, root.parts[held.column])
@@ -161,7 +182,12 @@ def sources_of(root: Part) -> Mapping[str, str]:
 
 
 def _section_sources(parts: Mapping[Key, Part]) -> dict[str, str]:
-    return dict(pair for part in parts.values() for pair in _sources(part, "", 0))
+    sources: list[tuple[str, str]] = []
+    for part in parts.values():
+        if part.sources is None:
+            part.sources = tuple(_sources(part, "", 0))
+        sources += part.sources
+    return dict(sources)
 
 
 def _sources(part: Part, parent: str, number: int) -> Iterator[tuple[str, str]]:

@@ -100,9 +100,10 @@ def _update_rows(
         stored_children = stored.parts[column]
         if parts is stored_children:
             continue
-        for key in parts.keys() & stored_children.keys():
-            if parts[key] is not stored_children[key] and parts[key] != stored_children[key]:
-                _update_rows(parts[key], stored_children[key], made, scope, uuids)
+        for key, part in parts.items():
+            stored_child = stored_children.get(key, part)
+            if part is not stored_child and part != stored_child:
+                _update_rows(part, stored_child, made, scope, uuids)
         added = [
             _insert_rows(part, made, scope, uuids)
             for key, part in parts.items()

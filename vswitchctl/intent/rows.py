@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
-from itertools import chain
+from functools import cache, partial, reduce
+from operator import or_
 from typing import Any, NamedTuple, TypeVar
 from uuid import UUID
 
 from vswitchctl.intent.allocation import claims
 from vswitchctl.intent.extra_keys import encode_extra_keys
+from vswitchctl.intent.line_shifts import shift_columns
 from vswitchctl.intent.port_group_dhcp import pack_group_settings
 from vswitchctl.intent.tables import (
     ACL,
@@ -34,8 +35,8 @@ from vswitchctl.intent.tables import (
     Table,
     Value,
 )
-from vswitchctl.memo import Latest
-from vswitchctl.model.state.intent import NO_PLACES, Places
+from vswitchctl.memo import Latest, Steady
+from vswitchctl.model.state.intent import NO_PLACES, Places, Stored
 from vswitchctl.model.topology import Topology
 
 T = TypeVar("T")
@@ -50,6 +51,8 @@ ACLS = next(held.column for held in TOPOLOGY.holds if held.table is ACL)
 ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
 RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
 INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
+NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
+"""The column of the database table Topology that lists each kind of node, such as bridges or VMs."""
 
 _EMPTY_VALUES: Mapping[type, Value] = {dict: {}, list: []}
 """All rows share one empty dict and one empty list, because most columns are empty.
@@ -75,6 +78,7 @@ class Part:
     - `values` caches a topology's attributes before validation.
     - `former` keeps the previous `decoded` and `values`, so that only changes need validation.
     - `kept` caches the results of `work_out`.
+    - `sources` caches the (path, 'file:line') pairs of an entity and of the entities inside it.
 
     Comparisons ignore the UUID and the cached objects.
     """
@@ -88,6 +92,7 @@ class Part:
     values: dict[str, Any] | None = field(default=None, compare=False)
     former: tuple[Any, dict[str, Any]] | None = field(default=None, compare=False)
     kept: dict[str, Latest[Any]] | None = field(default=None, compare=False)
+    sources: tuple[tuple[str, str], ...] | None = field(default=None, compare=False, init=False)
 
     def work_out(self, name: str, function: Callable[..., T], *inputs: Any) -> T:
         """Return `function(*inputs)`, reusing the last result if the inputs are the same objects.
@@ -113,7 +118,11 @@ class Part:
             former = None
         # Reuse the cached object if only metadata, such as its line number, has changed.
         # Reusing the object avoids recompiling its OpenFlow flows.
-        is_unchanged = not parts and all(columns[name] == self.columns[name] for name in self.table.modelled)
+        is_unchanged = (
+            self.table is not TOPOLOGY
+            and all(columns[name] == self.columns[name] for name in self.table.modelled)
+            and all(_have_same_objects(children, self.parts[column]) for column, children in parts.items())
+        )
         decoded = self.decoded if is_unchanged else None
         return Part(self.table, columns, parts, self.row, decoded, former=former, kept=self.kept)
 
@@ -136,6 +145,14 @@ class Part:
         for children in self.parts.values():
             for part in children.values():
                 yield from part.walk()
+
+
+def _have_same_objects(new: Mapping[Key, Part], old: Mapping[Key, Part]) -> bool:
+    """Return whether two lists of rows are known to decode to the same objects in the same order."""
+    return new is old or (
+        list(new) == list(old)
+        and all(row.decoded is not None and row.decoded is old[key].decoded for key, row in new.items())
+    )
 
 
 def index_by_key(table: Table, parts: Iterable[Part]) -> dict[Key, Part]:
@@ -168,33 +185,48 @@ def to_part(
     Nodes without a host are placed on the host `home`. Pass the existing rows as `stored` to preserve their
     sort keys. Afterwards, the caller must set the columns `generation` and `revision`.
     """
-    root = _encode(TOPOLOGY, _Item("", 0, topology), "", sources)
+    after = Stored(topology, 0, tags, sources, zones or {}, meters or {}, vnis or {}, home, places=places)
+    root = encode_topology(after)
+    root.parts[CLAIMS] = claim_rows(after, {})
+    reuse_positions(root, stored)
+    return root
+
+
+def encode_topology(after: Stored) -> Part:
+    """Encode a topology and its allocated numbers, with default sort positions and without claims."""
+    topology, home, zones = after.topology, after.home, after.zones
+    root = _encode(TOPOLOGY, _Item("", 0, topology), "", after.sources)
+    root.columns |= shift_columns("", 0)
     for part in root.parts[NETWORKS].values():
-        part.columns["tag"] = tags[part.columns["name"]]
-        part.columns["tunnel_key"] = (vnis or {}).get(part.columns["name"], 0)
+        part.columns["tag"] = after.tags[part.columns["name"]]
+        part.columns["tunnel_key"] = after.vnis.get(part.columns["name"], 0)
     root.columns["home"] = home
     root.columns["on"] = sorted(topology.hosts) or ([home] if home else [])
-    zones = zones or {}
     for end, part in interfaces_of(root):
         part.columns["zone"] = zones.get(end, 0)
     for router in root.parts[ROUTERS].values():
         router.columns["zone"] = zones.get(f"{ROUTERS}/{router.columns['name']}", 0)
     for end, part in rate_limit_rows(root):
-        part.columns["meter"] = (meters or {}).get(end, -1) + 1
+        part.columns["meter"] = after.meters.get(end, -1) + 1
     for acl in root.parts[ACLS].values():
-        set_rule_numbers(acl, places.get(acl.columns["name"], ()))
-    leaf = _EMPTY_VALUES[dict]
-    root.parts[CLAIMS] = index_by_key(
-        CLAIM,
-        (
-            Part(CLAIM, {"host": host, "device": resource, "topology": topology.name, "entity": entity}, leaf)
-            for host, resource, entity in sorted(
-                (host or home, resource, entity) for host, resource, entity in claims(topology, zones, vnis)
-            )
-        ),
-    )
-    _reuse_positions(root, stored)
+        set_rule_numbers(acl, after.places.get(acl.columns["name"], ()))
     return root
+
+
+def claim_rows(after: Stored, stored: Mapping[Key, Part]) -> dict[Key, Part]:
+    """Return the rows that reserve a topology's resources, reusing the equal rows of `stored`."""
+    name, rows, seen = after.topology.name, dict[Key, Part](), dict[str, int]()
+    for host, resource, entity in sorted(
+        (host or after.home, resource, entity)
+        for host, resource, entity in claims(after.topology, after.zones, after.vnis)
+    ):
+        number = seen[resource] = seen.get(resource, -1) + 1
+        columns = {"host": host, "device": resource, "topology": name, "entity": entity}
+        row = stored.get((resource, number))
+        if row is None or row.columns != columns:
+            row = Part(CLAIM, columns, _EMPTY_VALUES[dict])
+        rows[resource, number] = row
+    return rows
 
 
 def with_child(root: Part, column: str, child: Part) -> Part:
@@ -206,7 +238,7 @@ def with_child(root: Part, column: str, child: Part) -> Part:
     key = child.columns["name"], 0
     existing = siblings.get(key)
     last_position = max((part.columns["position"] for part in siblings.values()), default=0)
-    _reuse_positions(child, existing)
+    reuse_positions(child, existing)
     child.columns["position"] = (
         existing.columns["position"] if existing is not None else last_position + POSITION_STRIDE
     )
@@ -251,13 +283,31 @@ def _interfaces(*nodes: Mapping[Key, Part]) -> Iterator[tuple[str, Part]]:
 
 def zones_of(root: Part) -> dict[str, int]:
     """Return the stored conntrack zones, keyed by 'node:interface' or by 'routers/NAME'."""
-    return root.work_out("zones", _zones, root.parts[ROUTERS], *_endpoint_nodes(root))
+    lists = (root.work_out(f"zones of {name}", _zones, root.parts[name]) for name in ENDPOINT_NODES)
+    routers = root.work_out("zones of routers", _router_zones, root.parts[ROUTERS])
+    return root.work_out("zones", partial(_merge_numbers, Steady()), *lists, routers)
 
 
-def _zones(routers: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str, int]:
-    router_rows = ((f"{ROUTERS}/{part.columns['name']}", part) for part in routers.values())
-    rows = chain(_interfaces(*nodes), router_rows)
-    return {end: part.columns["zone"] for end, part in rows if part.columns["zone"]}
+def _zones(nodes: Mapping[Key, Part]) -> dict[str, int]:
+    return _interface_numbers(nodes, "zone", 0)
+
+
+def _router_zones(routers: Mapping[Key, Part]) -> dict[str, int]:
+    return {f"{ROUTERS}/{name}": zone for (name, _), row in routers.items() if (zone := row.columns["zone"])}
+
+
+def _interface_numbers(nodes: Mapping[Key, Part], column: str, offset: int) -> dict[str, int]:
+    return {
+        f"{node}:{interface}": number - offset
+        for (node, _), node_row in nodes.items()
+        for (interface, _), row in node_row.parts[INTERFACES].items()
+        if (number := row.columns[column])
+    }
+
+
+def _merge_numbers(steady: Steady[dict[str, int]], *numbers: dict[str, int]) -> dict[str, int]:
+    """Merge the dictionaries. The result stays the same object until a number changes."""
+    return steady(reduce(or_, numbers))
 
 
 def rate_limit_rows(root: Part) -> Iterator[tuple[str, Part]]:
@@ -276,12 +326,17 @@ def meters_of(root: Part) -> dict[str, int]:
 
     The database stores meter N as N + 1, because 0 means 'no meter'.
     """
-    return root.work_out("meters", _meters, root.parts[UPLINKS], *_endpoint_nodes(root))
+    lists = (root.work_out(f"meters of {name}", _meters, root.parts[name]) for name in ENDPOINT_NODES)
+    uplinks = root.work_out("meters of uplinks", _uplink_meters, root.parts[UPLINKS])
+    return root.work_out("meters", partial(_merge_numbers, Steady()), *lists, uplinks)
 
 
-def _meters(uplinks: Mapping[Key, Part], *nodes: Mapping[Key, Part]) -> dict[str, int]:
-    limited = _rate_limit_rows(uplinks, *nodes)
-    return {end: part.columns["meter"] - 1 for end, part in limited if part.columns["meter"]}
+def _meters(nodes: Mapping[Key, Part]) -> dict[str, int]:
+    return _interface_numbers(nodes, "meter", 1)
+
+
+def _uplink_meters(uplinks: Mapping[Key, Part]) -> dict[str, int]:
+    return {name: meter - 1 for (name, _), row in uplinks.items() if (meter := row.columns["meter"])}
 
 
 class _Item(NamedTuple):
@@ -356,7 +411,7 @@ def held_attributes(table: Table) -> Mapping[str, Sequence[ChildColumn]]:
     return result
 
 
-def _reuse_positions(part: Part, stored: Part | None) -> None:
+def reuse_positions(part: Part, stored: Part | None) -> None:
     """Copy sort positions from the stored rows to the new rows, to avoid needless database writes."""
     if stored is None:
         return
@@ -370,7 +425,7 @@ def _reuse_positions(part: Part, stored: Part | None) -> None:
             for key, child in stored.parts.get(held.column, {}).items()
         }
         for row_key, child in new_rows.items():
-            _reuse_positions(child, stored_rows.get(row_key))
+            reuse_positions(child, stored_rows.get(row_key))
         if columns[0].form == "single":
             continue
         order = sorted(new_rows, key=lambda row_key: new_rows[row_key].columns["position"])
@@ -390,7 +445,7 @@ def place_children(children: Mapping[Key, Part], stored: Mapping[Key, Part]) -> 
     ):
         stored_child = stored.get(key)
         if child is not stored_child:
-            _reuse_positions(child, stored_child)
+            reuse_positions(child, stored_child)
             child.columns["position"] = position
         elif position != stored_positions[key]:
             placed[key] = replace(child, columns={**child.columns, "position": position})

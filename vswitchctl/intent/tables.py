@@ -439,11 +439,14 @@ CLAIMS = "claims"
 The list is computed and is not part of the `Topology` model, so the table definition below omits it.
 """
 
+LINE_SHIFTS, LINE_SHIFTS_REVISION = "line_shifts", "line_shifts_revision"
+"""These columns record which entities have moved in their file. See `line_shifts.py`."""
+
 TOPOLOGY = Table(
     "Topology",
     Topology,
     {"name": PLAIN, **_DESCRIPTION_COLUMNS},
-    stored=("source", "generation", "revision", "home", "on"),
+    stored=("source", "generation", "revision", "home", "on", LINE_SHIFTS, LINE_SHIFTS_REVISION),
     entity="topology",
     holds=(
         ChildColumn("hosts", "named", TOPOLOGY_HOST, "hosts"),

@@ -38,13 +38,21 @@ from vswitchctl.intent.history_rows import (
     next_generation,
     replace_patch_operations,
 )
+from vswitchctl.intent.line_shifts import (
+    FIRST_RELEASE,
+    LineShifts,
+    find_shifts,
+    shift_columns,
+    valid_shifts_text,
+)
 from vswitchctl.intent.member_rows import guard_unchanged_members, member_addresses
 from vswitchctl.intent.own_rows import read_members
 from vswitchctl.intent.replica import Replica
-from vswitchctl.intent.row_decoding import sources_of
+from vswitchctl.intent.row_decoding import row_sources, sources_of
 from vswitchctl.intent.row_diff import Operation, operations
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.status_commands import await_removal
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology, count_of
 from vswitchctl.model.views.api_requests import ACTING
@@ -152,14 +160,19 @@ class WriteCommand(IntentCommand):
 
         past = self._replica.past(self._name)
         generation = next_generation(old_generation, past) if is_new else old_generation
-        rows, after = self._build_rows(change, old_rows, before)
-        self.result = after = replace(after, generation=generation)
+        shifts, row_change = self._shift_lines(change, old_rows)
+        rows, after = self._build_rows(row_change, old_rows, before)
         self.revision = old_rows.columns["revision"] if old_rows is not None else 0
         rows.columns = {**rows.columns, "generation": generation, "revision": self.revision}
+        rows.columns |= shift_columns(shifts, self.revision)
+        if self.is_document or before is None or after.sources is not before.sources:
+            after = replace(after, sources=sources_of(rows))
+        self.result = after = replace(after, generation=generation)
         transaction = self._confirmation_operations(waiting, old_generation, generation)
         rows_differ = rows != old_rows
         if rows_differ:
             rows.columns["revision"] = self.revision = self.revision + 1
+            rows.columns |= shift_columns(shifts, self.revision)
             dropped_hosts = before.hosts - after.hosts if before is not None else frozenset[str]()
             transaction += self._member_guards(before, after)
             transaction += operations(rows, old_rows)
@@ -222,6 +235,27 @@ class WriteCommand(IntentCommand):
         elif self._confirm is None and self._rolled_back_to is None:
             refuse_unconfirmed(waiting)
 
+    def _shift_lines(self, change: _Change, old_rows: Part | None) -> tuple[str, _Change]:
+        """Return the encoded line shifts, and the change with the locations that the rows must contain."""
+        if old_rows is None:
+            return "", change
+        old_text, stored = valid_shifts_text(old_rows.columns), row_sources(old_rows)
+        moved = change.change_set.sources
+        if self.is_document and any(
+            parse_version(row.version) < FIRST_RELEASE for row in self._replica.hosts()
+        ):
+            shifts, sources = LineShifts(), change.sources
+        elif self.is_document and moved:
+            shifts, sources = find_shifts(flat_sources(change.sources), flat_sources(stored))
+        else:
+            text = LineShifts.decode(old_text).excepting(moved).encode()
+            sources = change.change_set.applied_sources(flat_sources(stored)) if text else change.sources
+            return old_text if text == old_text else text, change._replace(sources=sources)
+        if not old_text and not shifts.ranges:
+            return "", change
+        change_set = replace(change.change_set, sources=source_changes(sources, stored))
+        return shifts.encode(), _Change(change_set, change.topology, sources)
+
     def _build_rows(
         self, change: _Change, old_rows: Part | None, before: Stored | None
     ) -> tuple[Part, Stored]:
@@ -229,13 +263,14 @@ class WriteCommand(IntentCommand):
             return Claims.of(self._replica.others(self._name))
 
         if old_rows is None or before is None or not self._can_edit(change, old_rows, before):
-            return rebuild_rows(old_rows, before, change.topology, change.sources, self._host, read_claims())
+            reuse = old_rows is not None and self._replica.is_complete(old_rows)
+            return rebuild_rows(
+                old_rows, before, change.topology, change.sources, self._host, read_claims(), reuse=reuse
+            )
         rows, after = edit_rows(
             old_rows, before, change.change_set, change.topology, change.sources, read_claims
         )
-        return rows, replace(
-            after, members=(), sources=sources_of(rows) if self.is_document else after.sources
-        )
+        return rows, replace(after, members=())
 
     def _can_edit(self, change: _Change, old_rows: Part, before: Stored) -> bool:
         """Return whether a change can be stored without rebuilding all database rows of the topology.

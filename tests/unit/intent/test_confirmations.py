@@ -48,6 +48,9 @@ class Replica:
     def past(self, name: str) -> None:
         return None
 
+    def is_complete(self, _part: object) -> bool:
+        return False
+
     def others(self, name: str) -> list[Part]:
         return []
 

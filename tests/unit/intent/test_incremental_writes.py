@@ -1,0 +1,189 @@
+"""A small change writes and decodes few rows, and has the same result as the complete calculation."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from tests.support.call_counts import calls
+from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, rich
+from tests.support.database.intent_server import IntentServer, intent_server
+from tests.support.samples import many_vms
+from tests.support.switch.instances import run
+from vswitchctl.intent import write_command
+from vswitchctl.intent.changed_rows import rebuild_rows
+from vswitchctl.intent.rows import Part
+from vswitchctl.intent.schema_file import schema_path
+from vswitchctl.intent.tables import LINE_SHIFTS, LINE_SHIFTS_REVISION
+from vswitchctl.intent.write_command import EntityWrite
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import Link, Namespace, Topology, entities
+from vswitchctl.topology.change_set import node_change_set
+
+__all__ = ["connect"]
+
+NAMESPACE = Namespace.model_validate(
+    {"kind": "namespace", "tenant": "t", "interfaces": {"eth0": {"network": "n", "acls": "a"}}}
+)
+
+
+@pytest.fixture
+def server() -> Iterator[IntentServer]:
+    with intent_server() as running:
+        yield running
+
+
+@pytest.fixture
+def compare_rows(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Compare the rows of each write with rows that are all encoded again."""
+
+    def rebuild(*arguments: Any, reuse: bool) -> tuple[Part, Stored]:
+        result = rebuild_rows(*arguments, reuse=reuse)
+        assert result == rebuild_rows(*arguments)
+        return result
+
+    monkeypatch.setattr(write_command, "rebuild_rows", rebuild)
+
+
+def lines_of(topology: Topology, first: int = 1) -> dict[str, str]:
+    return {entity: f"t.yaml:{line}" for line, entity in enumerate(entities(topology), first)}
+
+
+def with_namespace(topology: Topology, name: str, index: int) -> Topology:
+    nodes, links = list(topology.nodes.items()), list(topology.links)
+    nodes.insert(index, (name, NAMESPACE))
+    links.insert(index, Link(ends=(f"{name}:eth0", "br0")))
+    return topology.model_copy(update={"nodes": dict(nodes), "links": tuple(links)})
+
+
+def edit_randomly(topology: Topology, random: Random, step: int) -> Topology:
+    name = random.choice([name for name in topology.nodes if name.startswith("vm")])
+    match random.randrange(6):
+        case 0:
+            return node_change_set(topology, name, None).applied(topology)
+        case 1:
+            links = (Link(ends=(f"{name}:eth0", f"br{step % many_vms.HOSTS}")),)
+            return node_change_set(topology, name, NAMESPACE, links).applied(topology)
+        case 2:
+            return acl(f"acl{step}", step + 1).applied(topology)
+        case 3:
+            nodes = dict(topology.nodes)
+            nodes[name] = nodes.pop(name).model_copy(update={"description": str(step)})
+            return topology.model_copy(update={"nodes": nodes})
+    return with_namespace(topology, f"new{step}", random.randrange(len(topology.nodes)))
+
+
+def put_namespace(client: Client, name: str, source: str) -> Stored:
+    links = (Link(ends=(f"{name}:eth0", "br0")),)
+    return client.write_entities(
+        EntityWrite("t", lambda stored: node_change_set(stored.topology, name, NAMESPACE, links, source))
+    )
+
+
+@pytest.mark.usefixtures("compare_rows")
+@pytest.mark.parametrize("seed", range(2))
+def test_a_follower_reads_the_same_as_a_new_client(server: IntentServer, connect: Open, seed: int) -> None:
+    random, writer, follower = Random(seed), connect(), connect(host="hv2", only_own=True)
+    topology, history = many_vms.stored("guaranteed", 50).topology, {}
+    writer.write(topology, lines_of(topology))
+    before = follower.wait_for("t")
+    for step in range(20):
+        if step % 5 == 3:
+            name, source = f"put{step}", f"t.yaml:{random.randrange(1, 170)}"
+            written = put_namespace(writer, name, source)
+            topology = written.topology
+            sources = dict.fromkeys(entities(topology), source) | dict(before.sources)
+        else:
+            topology = edit_randomly(topology, random, step)
+            sources = lines_of(topology, step + 2)
+            written = writer.write(topology, sources)
+            assert written.sources == sources
+        after = follower.wait_for("t", written.generation)
+        assert (after.topology, after.sources, after.zones) == (topology, sources, written.zones)
+        assert list(after.topology.nodes) == list(topology.nodes)
+        with closing(Client(server.remote, host="hv3", timeout=SECONDS)) as new_client:
+            assert new_client.read()["t"] == after
+        for name, node in after.topology.nodes.items():
+            assert node is before.topology.nodes.get(name) or node != before.topology.nodes.get(name)
+        before, history[written.generation] = after, (topology, sources)
+    for generation, document in history.items():
+        assert writer.document("t", generation) == document
+
+
+@pytest.mark.usefixtures("compare_rows")
+def test_the_rows_of_every_kind_of_node_are_reused(connect: Open) -> None:
+    writer = connect()
+    for topology in (rich(), rich(description="two"), rich(links=rich().links[::-1])):
+        assert writer.write(topology, lines_of(topology)) == connect().read()["rich"]
+
+
+def test_an_inserted_node_leaves_the_later_rows_unchanged(server: IntentServer, connect: Open) -> None:
+    writer, follower = connect(), connect(host="hv2", only_own=True)
+    topology = many_vms.stored("lan", 200).topology
+    writer.write(topology, lines_of(topology))
+    follower.wait_for("t")
+    versions = server.versions("VM", "Interface", "Link")
+    topology = with_namespace(topology, "new", 0)
+    writer.write(topology, lines_of(topology))
+    assert versions.items() <= server.versions("VM", "Interface", "Link").items()
+    assert follower.wait_for("t", 2).sources == lines_of(topology)
+
+    versions = server.versions("Topology")
+    writer.write(topology, lines_of(topology))
+    connect().write(topology, lines_of(topology))
+    assert server.versions("Topology") == versions
+
+
+def test_a_status_report_decodes_nothing(connect: Open) -> None:
+    client = connect()
+    client.write(many_vms.stored("lan", 20).topology, {})
+    intent = client.read()
+    client.report("t", 1, "applying", "")
+    assert calls(client.read) < 10
+    assert client.read() is intent
+
+
+def link_sources(server: IntentServer) -> dict[str, str]:
+    """Return the locations of the links as an older release reads them."""
+    return {f"links/{row['name']}": row["source"] for row in server.rows("Link")}
+
+
+def test_an_older_host_finds_the_current_lines_in_the_rows(server: IntentServer, connect: Open) -> None:
+    writer, topology = connect(), many_vms.stored("lan", 20).topology
+    writer.write(topology, lines_of(topology))
+    writer.write(topology, lines_of(topology, 5))
+    assert not link_sources(server).items() & lines_of(topology, 5).items()
+    server.transact({"op": "insert", "table": "Host", "row": {"name": "hv4", "version": "0.5.0"}})
+    writer = connect()
+    for first in (5, 9):
+        writer.write(topology, lines_of(topology, first))
+        assert link_sources(server).items() <= lines_of(topology, first).items()
+        assert writer.read()["t"].sources == lines_of(topology, first)
+
+
+def test_a_write_of_an_older_release_cancels_the_shifts(server: IntentServer, connect: Open) -> None:
+    writer, topology = connect(), many_vms.stored("lan", 20).topology
+    writer.write(topology, lines_of(topology))
+    writer.write(topology, lines_of(topology, 5))
+    mutations = [["revision", "+=", 1], ["generation", "+=", 1]]
+    server.transact({"op": "mutate", "table": "Topology", "where": [], "mutations": mutations})
+    assert link_sources(server).items() <= writer.wait_for("t", 2).sources.items()
+    writer.write_policy("t", acl("web", 80), fine)
+    assert link_sources(server).items() <= writer.read()["t"].sources.items()
+
+
+def test_a_database_of_schema_1_24_opens_whole(server: IntentServer, connect: Open, tmp_path: Path) -> None:
+    written = connect().write(rich(), lines_of(rich()))
+    schema = json.loads(schema_path().read_text()) | {"version": "1.24.0"}
+    for column in (LINE_SHIFTS, LINE_SHIFTS_REVISION):
+        del schema["tables"]["Topology"]["columns"][column]
+    (tmp_path / "old.ovsschema").write_text(json.dumps(schema))
+    for path in (tmp_path / "old.ovsschema", schema_path()):
+        run("ovsdb-client", "convert", server.remote, str(path))
+    assert connect().read()["rich"] == written

@@ -1,0 +1,76 @@
+"""Encode a changed topology, and reuse the stored rows of its unchanged nodes and links."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from vswitchctl.intent.row_decoding import row_sources
+from vswitchctl.intent.rows import (
+    NODE_COLUMNS,
+    Key,
+    Part,
+    claim_rows,
+    encode_topology,
+    entity_part,
+    meters_of,
+    place_children,
+    reuse_positions,
+    zones_of,
+)
+from vswitchctl.intent.tables import CLAIMS, LINK
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import link_name, split_end
+from vswitchctl.topology.change_set import source_changes
+from vswitchctl.topology.object_reuse import is_equal_in_order
+
+_NODE_LISTS = tuple(held.column for held in NODE_COLUMNS.values())
+
+
+def to_shared_part(after: Stored, old: Part) -> Part:
+    """Return the same rows as `to_part`, but encode only the nodes and links that differ from `old`."""
+    topology, outdated = after.topology, _outdated_entities(after, old)
+    old_nodes = {key: row for column in _NODE_LISTS for key, row in old.parts[column].items()}
+    changed = {
+        name: node
+        for name, node in topology.nodes.items()
+        if (row := old_nodes.get((name, 0))) is None
+        or f"nodes/{name}" in outdated
+        or not is_equal_in_order(node, row.decoded)
+    }
+    reduced = topology.model_copy(update={"nodes": changed, "links": ()})
+    root = encode_topology(replace(after, topology=reduced))
+    reuse_positions(root, replace(old, parts=old.parts | {column: {} for column in (*_NODE_LISTS, "links")}))
+
+    new_nodes = {key: row for column in _NODE_LISTS for key, row in root.parts[column].items()}
+    for key, row in new_nodes.items():
+        if key in old_nodes and old_nodes[key].table is not row.table:
+            del old_nodes[key]
+    rows = old_nodes | new_nodes
+    nodes = place_children({(name, 0): rows[name, 0] for name in topology.nodes}, old_nodes)
+    for held in NODE_COLUMNS.values():
+        root.parts[held.column] = {key: row for key, row in nodes.items() if row.table is held.table}
+    root.parts["links"] = _link_rows(after, old.parts["links"], outdated)
+    root.parts[CLAIMS] = claim_rows(after, old.parts[CLAIMS])
+    return root
+
+
+def _outdated_entities(after: Stored, old: Part) -> set[str]:
+    """Return the paths of the entities whose rows need another location, conntrack zone or meter."""
+    paths = set(source_changes(after.sources, row_sources(old)))
+    endpoints = {path.removeprefix("interfaces/") for path in paths if path.startswith("interfaces/")}
+    for numbers, old_numbers in ((after.zones, zones_of(old)), (after.meters, meters_of(old))):
+        endpoints.update(endpoint for endpoint, _ in numbers.items() ^ old_numbers.items())
+    return paths | {f"nodes/{split_end(endpoint)[0]}" for endpoint in endpoints}
+
+
+def _link_rows(after: Stored, old: Mapping[Key, Part], outdated: Collection[str]) -> dict[Key, Part]:
+    rows, parallel = dict[Key, Part](), dict[str, int]()
+    for link in after.topology.links:
+        name = link_name(link)
+        number = parallel[name] = parallel.get(name, -1) + 1
+        row = old.get((name, number))
+        if row is None or f"links/{name}" in outdated or not is_equal_in_order(link, row.decoded):
+            row = entity_part(LINK, name, link, after.sources)
+        rows[name, number] = row
+    return place_children(rows, old)
