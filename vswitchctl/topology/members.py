@@ -34,6 +34,8 @@ from vswitchctl.model.topology import (
     with_trunk,
 )
 from vswitchctl.topology.addresses.automatic import Taken
+from vswitchctl.topology.change_set import flat_sources
+from vswitchctl.topology.object_reuse import SectionReuse
 from vswitchctl.topology.queries.reserved_macs import ReservedMacs
 from vswitchctl.topology.queries.vm_references import JoinedInterface, claimants
 from vswitchctl.topology.similar_names import suggest_name
@@ -78,7 +80,7 @@ class MemberNodes:
 
     def __init__(self) -> None:
         # Avoid a bound method here, because its reference cycle would keep old topologies in memory.
-        self._add = Latest(partial(_add_members, Latest(_build_member_layout)))
+        self._add = Latest(partial(_add_members, Latest(partial(_build_member_layout, SectionReuse()))))
 
     def __call__(self, stored: Stored, members: tuple[Member, ...]) -> Stored:
         """Return the topology with a node added for each VM that joined a network through libvirt.
@@ -95,12 +97,13 @@ def _add_members(join: Latest[_MemberLayout], stored: Stored, members: tuple[Mem
         topology.routers,
         *(stored.zones, stored.meters, stored.home, members),
     )
-    lines = {entity: stored.source(origin) or "" for entity, origin in joined.sources.items()}
+    sources = dict(flat_sources(stored.sources))
+    lines = {entity: sources.get(origin, "") for entity, origin in joined.sources.items()}
     return replace(
         stored,
         topology=topology.model_copy(update={"nodes": joined.nodes, "links": joined.links}),
         document=topology,
-        sources=ChainMap(lines, dict(stored.sources)),
+        sources=ChainMap(lines, sources),
         zones=joined.zones,
         meters=joined.meters,
         members=members,
@@ -153,6 +156,7 @@ def _is_in_network(topology: Topology, end: str, network: str) -> bool:
 
 
 def _build_member_layout(
+    reuse: SectionReuse,
     name: str,
     nodes: Mapping[str, Node],
     links: tuple[Link, ...],
@@ -173,8 +177,8 @@ def _build_member_layout(
     member_zones = _assign_numbers(collector.zones, zones, range(LAST_ZONE, 0, -1))
     member_meters = _assign_numbers(collector.meters, meters, reversed(NUMBERS))
     return _MemberLayout(
-        {**nodes, **collector.nodes},
-        (*links, *collector.links),
+        {**nodes, **reuse("nodes", collector.nodes)},
+        (*links, *reuse("links", tuple(collector.links))),
         collector.sources,
         {**zones, **member_zones},
         {**meters, **member_meters},

@@ -6,9 +6,12 @@ sharing, even a small edit would invalidate every cache.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
+from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
+
+_Section = TypeVar("_Section")
 
 POLICY_SECTIONS: Final = ("groups", "acls")
 """The sections of a topology that define firewall policy. They affect no devices or addresses."""
@@ -27,7 +30,7 @@ def shares_layout(topology: Topology, known: Topology) -> bool:
 
 def reuse_unchanged_objects(new: Topology, old: Topology) -> Topology:
     """Return the topology `new`, reusing the objects of `old` wherever nothing has changed."""
-    parts = {name: _reuse_section(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
+    parts = {name: reuse_section(getattr(new, name), getattr(old, name)) for name in Topology.model_fields}
     if all(parts[name] is getattr(old, name) for name in parts):
         return old
     if all(parts[name] is getattr(new, name) for name in parts):
@@ -35,20 +38,36 @@ def reuse_unchanged_objects(new: Topology, old: Topology) -> Topology:
     return new.model_copy(update=parts)
 
 
-def _reuse_section(new: Any, old: Any) -> Any:
+def reuse_section(new: Any, old: Any) -> Any:
+    """Return the section `new`, such as the nodes or links, reusing the equal objects of `old`."""
     if new is old:
         return old
     if isinstance(new, dict) and isinstance(old, dict):
-        merged: Any = {name: _reuse_if_equal(value, old.get(name)) for name, value in new.items()}
-        pairs = zip(merged.items(), old.items(), strict=False)
-        is_unchanged = len(merged) == len(old) and all(a == b and x is y for (a, x), (b, y) in pairs)
+        merged: Any = {
+            name: value if value is (known := old.get(name)) else _reuse_if_equal(value, known)
+            for name, value in new.items()
+        }
+        is_unchanged = list(merged) == list(old) and same(tuple(merged.values()), tuple(old.values()))
     elif isinstance(new, tuple) and isinstance(old, tuple):
-        old_items = {item: item for item in old}
-        merged = tuple(old_items.get(item, item) for item in new)
-        is_unchanged = len(merged) == len(old) and all(x is y for x, y in zip(merged, old, strict=True))
+        # Hashing a model is slow, so skip the items that both versions already share.
+        shared = set(map(id, new)).intersection(map(id, old))
+        old_items = {item: item for item in old if id(item) not in shared}
+        merged = tuple(item if id(item) in shared else old_items.get(item, item) for item in new)
+        is_unchanged = same(merged, old)
     else:
         return _reuse_if_equal(new, old)
     return old if is_unchanged else merged
+
+
+class SectionReuse:
+    """Makes each version of a calculated section share its unchanged objects with the previous version."""
+
+    def __init__(self) -> None:
+        self._previous = dict[str, Any]()
+
+    def __call__(self, name: str, section: _Section) -> _Section:
+        self._previous[name] = section = reuse_section(section, self._previous.get(name))
+        return section
 
 
 def _reuse_if_equal(new: Any, old: Any) -> Any:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple, cast
 
 from vswitchctl.memo import Latest
@@ -29,6 +30,7 @@ from vswitchctl.model.topology import (
     may_move,
     split_end,
 )
+from vswitchctl.topology.object_reuse import SectionReuse
 
 
 class _MigratedLayout(NamedTuple):
@@ -54,7 +56,9 @@ class Relocation:
     """
 
     def __init__(self) -> None:
-        self._moved = Latest(_moved, lambda topology, moves: (*layout_parts(topology), moves))
+        self._moved = Latest(
+            partial(_moved, SectionReuse()), lambda topology, moves: (*layout_parts(topology), moves)
+        )
 
     def __call__(self, stored: Stored, moves: tuple[Move, ...]) -> Stored:
         if not moves:
@@ -78,7 +82,7 @@ def apply_migrations(stored: Stored, moves: Iterable[Move]) -> Stored:
     return Relocation()(stored, tuple(moves))
 
 
-def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
+def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
     moves_by_node = defaultdict[str, list[Move]](list)
     for move in moves:
         if may_move(topology.nodes.get(move.node)):
@@ -86,8 +90,11 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
     places = placement(topology)
     stand_in = ReplacementBridges(topology)
     links, declared, former = list(topology.links), dict[str, str](), set[tuple[str, str]]()
-    nodes = dict(topology.nodes)
+    moved_nodes, moved_links = dict[str, Node](), dict[int, Link]()
     for number, link in enumerate(links):
+        first, second = link.ends
+        if first.partition(":")[0] not in moves_by_node and second.partition(":")[0] not in moves_by_node:
+            continue
         for end, switch in link.ways:
             node = split_end(end)[0]
             if node not in moves_by_node:
@@ -99,11 +106,14 @@ def _moved(topology: Topology, moves: Iterable[Move]) -> _MigratedLayout:
                 former.add((end, former_bridge))
             bridge = None if host == places.get(node) else stand_in(switch, host)
             if bridge is not None:
-                links[number] = moved = link.model_copy(update={"ends": (end, bridge)})
+                moved_links[number] = moved = link.model_copy(update={"ends": (end, bridge)})
                 declared[f"links/{link_name(moved)}"] = f"links/{link_name(link)}"
-                endpoint = nodes[node]
+                endpoint = topology.nodes[node]
                 if may_move(endpoint) and endpoint.host is not None:
-                    nodes[node] = endpoint.model_copy(update={"host": host})
+                    moved_nodes[node] = endpoint.model_copy(update={"host": host})
+    for number, link in zip(moved_links, reuse("links", tuple(moved_links.values())), strict=True):
+        links[number] = link
+    nodes = {**topology.nodes, **reuse("nodes", moved_nodes)} if moved_nodes else topology.nodes
     all_moves = tuple(move for node_moves in moves_by_node.values() for move in node_moves)
     return _MigratedLayout(nodes, tuple(links), declared, frozenset(former), all_moves)
 
@@ -115,12 +125,9 @@ def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
     never ran are ignored.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
-    if not valid:
-        return home
-    import networkx as nx
-
-    migrations = nx.DiGraph((move.host, move.to) for move in valid)
-    visited_hosts = {home, *(nx.descendants(migrations, home) if home in migrations else ())}
+    visited_hosts = {home}
+    while reached := {move.to for move in valid if move.host in visited_hosts} - visited_hosts:
+        visited_hosts |= reached
     return next((move.to for move in valid if move.host in visited_hosts), home)
 
 
@@ -149,9 +156,11 @@ class ReplacementBridges:
             elif type(node) is Uplink and node.lan not in (None, SEPARATE):
                 meshes[name] = node.lan or ""
         for link in topology.links:
-            for end, peer in link.ways:
-                if peer in meshes:
-                    self._meshes[end].add(meshes[peer])
+            first, second = link.ends
+            if second in meshes:
+                self._meshes[first].add(meshes[second])
+            if first in meshes:
+                self._meshes[second].add(meshes[first])
 
     def __call__(self, bridge: str, host: str) -> str | None:
         """Return the bridge that a VM on `bridge` will use after it migrates to `host`.

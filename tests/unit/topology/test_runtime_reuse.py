@@ -1,0 +1,46 @@
+"""A VM that migrates or joins a network leaves the objects of all other nodes and links unchanged."""
+
+from __future__ import annotations
+
+from random import Random
+
+from tests.support.samples import many_vms
+from tests.support.samples.named_vms import member, named
+from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.members import MemberNodes, with_members
+from vswitchctl.topology.queries.current_hosts import Relocation, apply_migrations
+
+
+def assert_shares_unchanged_objects(new: Topology, old: Topology) -> None:
+    old_links = {link: link for link in old.links}
+    assert all(old_links.get(link, link) is link for link in new.links)
+    assert all(node is old.nodes[name] for name, node in new.nodes.items() if node == old.nodes.get(name))
+
+
+def test_a_migration_keeps_the_objects_of_earlier_migrations() -> None:
+    random, relocation, moves = Random(1), Relocation(), dict[int, Move]()
+    before = stored = many_vms.stored("lan", 20)
+    for step in range(1, 40):
+        vm = random.randrange(20)
+        home, destination = vm % many_vms.HOSTS, random.randrange(many_vms.HOSTS)
+        moves[vm] = Move(f"hv{home}", "t", f"vm{vm}", step, f"hv{destination}", f"br{home}")
+        after = relocation(stored, tuple(moves.values()))
+        assert after == apply_migrations(stored, moves.values())
+        assert after.topology.nodes is stored.topology.nodes
+        assert_shares_unchanged_objects(after.topology, before.topology)
+        before = after
+
+
+def test_a_joining_vm_keeps_the_objects_of_the_other_members() -> None:
+    random, member_nodes = Random(1), MemberNodes()
+    before = stored = named()
+    for _ in range(20):
+        numbers = sorted(random.sample(range(1, 10), 7))
+        members = tuple(
+            member(number, f"web{number}", "web", random.choice(("", "app"))) for number in numbers
+        )
+        after = member_nodes(stored, members)
+        assert after == with_members(stored, members)
+        assert_shares_unchanged_objects(after.topology, before.topology)
+        before = after
