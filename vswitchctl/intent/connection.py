@@ -28,6 +28,7 @@ from vswitchctl.intent.tables import (
     ARRIVAL,
     HOST,
     HOST_REPORT_TABLES,
+    MEMBER,
     NON_INTENT_TABLES,
     STATUS_COLUMNS,
     TOKENS,
@@ -68,6 +69,7 @@ class IntentIdl(ReplicaIdl):
 
     - `half` is true while requested rows are missing. The replica must not be used during that time.
     - `touched` maps each changed row's UUID to its changed columns. An added or deleted row maps to None.
+    - `member_changes` counts the changes to the rows of table Member.
     - `rewritten` is true if a row was added and then changed since the last `take_touched()`.
     - `unread` is true after any change. This includes a replaced database, which causes no row events.
     - `without_majority` is true if a server has lost quorum since the replica was last up to date.
@@ -86,6 +88,7 @@ class IntentIdl(ReplicaIdl):
         self.announced = True
         self.tokens_touched = False
         self.arrivals_touched = False
+        self.member_changes = 0
         self.half = False
         self._cluster: frozenset[Any] = frozenset()
         self._was_whole = False
@@ -102,6 +105,7 @@ class IntentIdl(ReplicaIdl):
         table = row._table.name
         self.tokens_touched |= table == TOKENS
         self.arrivals_touched |= table == ARRIVAL
+        self.member_changes += table == MEMBER
         if event == idl.ROW_DELETE and table in (APPLIED, HOST):
             self.report_lost |= getattr(row, HOST_REPORT_TABLES[table]) == self.reporting_host
         if table in NON_INTENT_TABLES or (updates is not None and set(updates._data) <= STATUS_COLUMNS):

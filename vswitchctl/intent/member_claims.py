@@ -64,6 +64,11 @@ class TakeoverClock:
         self._due: dict[Takeover, float] = {}
         self._previous: dict[Takeover, float] | None = None
 
+    @property
+    def is_idle(self) -> bool:
+        """Return whether no takeover is being timed, so that the passing of time changes no owner."""
+        return not self._due and not self._previous
+
     def begin_round(self) -> None:
         """Discard the timers of VM takeovers that are no longer pending.
 

@@ -21,7 +21,7 @@ from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_members
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
-from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, TOPOLOGY, Table
+from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.members import Member, RefusedClaim
@@ -61,6 +61,7 @@ class Replica:
         self._host = host
         self.takeovers = TakeoverClock()
         self._claims_outdated, self._claims_were_read = True, False
+        self._claim_inputs: tuple[object, ...] = ()
         self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
@@ -138,13 +139,19 @@ class Replica:
         Raises InvalidTopology.
         """
         tables = self._idl.tables
-        rows, notes, handovers = read_members(tables), read_notes(tables), moves(tables, self.handed)
-        local = nic_identities(
-            row for topology_rows in rows.values() for row in topology_rows if row.host == self._host
-        )
+        handovers = moves(tables, self.handed)
         hosts = {entry.part.columns["name"]: self._decoded(entry).hosts for entry in entries}
         if self._claims_were_read:
             self.takeovers.begin_round()
+        # The number of rows is needed because a replaced database loses its rows without any event.
+        inputs = self._idl.member_changes, len(tables[MEMBER].rows), handovers, hosts
+        if inputs == self._claim_inputs and self.takeovers.is_idle:
+            self._claims_outdated = False
+            return
+        rows, notes = read_members(tables), read_notes(tables)
+        local = nic_identities(
+            row for topology_rows in rows.values() for row in topology_rows if row.host == self._host
+        )
         claims = {
             name: Claims(
                 rows[name],
@@ -160,7 +167,7 @@ class Replica:
         self._members = _reuse_unchanged(self._members, {name: claims[name].members() for name in claims})
         refused = {name: tuple(claims[name].refused) for name in claims}
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
-        self._claims_outdated, self._claims_were_read = False, True
+        self._claims_outdated, self._claims_were_read, self._claim_inputs = False, True, inputs
 
     def hand_over(self, handed: LocalHandovers) -> bool:
         """Record locally which VMs have migrated away from this host, without waiting for the database.

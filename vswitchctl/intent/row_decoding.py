@@ -24,6 +24,7 @@ from vswitchctl.intent.tables import (
 from vswitchctl.memo import same
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.topology import EndpointNode, Node
 from vswitchctl.topology.object_reuse import is_equal_in_order
 
 
@@ -101,11 +102,24 @@ def _build_model(part: Part) -> Any:
         for name, new in value.items()
         if name not in values or not is_equal_in_order(new, values[name])
     }
+    if _only_endpoints_differ(changed.get("nodes"), model.nodes):
+        # The rows of the nodes are already validated, so only the names of the new nodes remain.
+        nodes = changed["nodes"]
+        added = {name: node for name, node in nodes.items() if name not in model.nodes}
+        table.model.model_validate({"name": value["name"], "nodes": added}, context=STORED)
+        model = model.model_copy(update={"nodes": changed.pop("nodes")})
     validated = table.model.model_validate(
         {**table.constant, "name": value["name"], **changed}, context=STORED
     )
     return model.model_copy(
         update={name: _reuse_rule_tuples(getattr(validated, name), given) for name, given in changed.items()}
+    )
+
+
+def _only_endpoints_differ(nodes: Mapping[str, Node] | None, old: Mapping[str, Node]) -> bool:
+    """Return whether `nodes` is given, and all of its added or replaced nodes are VMs or namespaces."""
+    return nodes is not None and all(
+        isinstance(node, EndpointNode) for name, node in nodes.items() if node is not old.get(name)
     )
 
 

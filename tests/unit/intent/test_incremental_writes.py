@@ -15,8 +15,9 @@ from tests.support.call_counts import calls
 from tests.support.database.clients import SECONDS, Client, Open, acl, connect, fine, rich
 from tests.support.database.intent_server import IntentServer, intent_server
 from tests.support.samples import many_vms
+from tests.support.samples.named_vms import member, named
 from tests.support.switch.instances import run
-from vswitchctl.intent import write_command
+from vswitchctl.intent import replica, write_command
 from vswitchctl.intent.changed_rows import rebuild_rows
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.schema_file import schema_path
@@ -147,6 +148,22 @@ def test_a_status_report_decodes_nothing(connect: Open) -> None:
     client.report("t", 1, "applying", "")
     assert calls(client.read) < 10
     assert client.read() is intent
+
+
+def test_a_changed_acl_does_not_read_the_members_again(
+    connect: Open, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = connect()
+    client.write(named().topology, {})
+    client.report_members([member(1, "web1").nic])
+    before = client.read()["shop"]
+    monkeypatch.setattr(replica, "read_members", lambda _: pytest.fail("the members were read again"))
+    client.write_policy("shop", acl("web", 80), fine)
+    after = client.wait_for("shop", 2)
+    monkeypatch.undo()
+    assert after.members
+    assert after.topology.nodes is before.topology.nodes
+    assert after == connect().read()["shop"]
 
 
 def link_sources(server: IntentServer) -> dict[str, str]:
