@@ -43,7 +43,7 @@ class UuidSet(Datum):  # type: ignore[misc]  # noqa: PLW1641  # A datum is mutab
                 del uuids[index]
             else:
                 uuids.insert(index, atom.value)
-        vars(self).pop("values", None)
+        self.__dict__.pop("values", None)
         self._uuids = tuple(uuids)
         return self
 
