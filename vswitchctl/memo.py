@@ -36,6 +36,29 @@ class Latest(Generic[T]):
         return cached[1]
 
 
+class Recent(Generic[T]):
+    """Wraps a pure function like `Latest`, but caches the results of several calls.
+
+    Use this class if callers alternate between versions, such as a stored and a proposed topology. Any thread
+    may call the wrapper. The function `reads` computes the key objects from the arguments.
+    """
+
+    MAX_RESULTS = 6
+
+    def __init__(self, function: Callable[..., T], reads: Callable[..., Iterable[object]]) -> None:
+        self._function = function
+        self._reads = reads
+        self._entries: list[tuple[tuple[object, ...], T]] = []
+
+    def __call__(self, *args: Any) -> T:
+        """Return the cached result, or call the function and drop the least recently used result."""
+        key = tuple(self._reads(*args))
+        entry = next((entry for entry in self._entries if same(entry[0], key)), None)
+        entry = entry or (key, self._function(*args))
+        self._entries = [entry, *(other for other in self._entries if other is not entry)][: self.MAX_RESULTS]
+        return entry[1]
+
+
 class Steady(Generic[T]):
     """A callable that returns its argument, or its previous result if the two are equal.
 

@@ -13,7 +13,7 @@ floating IP is translated on its VM's host.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import product
 
@@ -43,6 +43,7 @@ from vswitchctl.pipeline.actions import (
     set_field,
     translate_as_before,
 )
+from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.punt import Answer, Opcode
@@ -378,6 +379,26 @@ class Nat:
     )
     reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats")
     answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.OUTER_NEIGHBOUR: request_neighbour})
+
+    def parts(self, switch: Switch) -> Iterator[Part]:
+        """Yield all flows as one group, which does not depend on the endpoints of the inside networks."""
+        if switch.nats:
+            outer = {nat.outer for nat in switch.nats}
+            routers = tuple(
+                router if router.number in outer else replace(router, neighbours=())
+                for router in switch.routers
+            )
+            reduced = Switch(
+                switch.name,
+                switch.owner,
+                (),
+                (),
+                (),
+                routers=routers,
+                next_hops=switch.next_hops,
+                nats=switch.nats,
+            )
+            yield Part("", (reduced,), self.compile)
 
     def compile(self, switch: Switch) -> Iterator[Flow]:
         """Yield the flows of all NAT routers of one bridge."""

@@ -13,11 +13,12 @@ from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.qos import packet_in_shares, storm_control
-from vswitchctl.model.flow import Flow
+from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.meter import Meter, meter_id
 from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import Action, set_field, set_queue
+from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var
 from vswitchctl.pipeline.fields import (
@@ -159,20 +160,17 @@ class Qos:
     )
     reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
 
-    def compile(self, switch: Switch) -> Iterator[Flow]:
+    def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the QoS flows of one bridge."""
-        mark = cookie(switch.owner)
-        if switch.networks:
-            yield _FROM_DEFAULT(mark)
-            yield _TO_DEFAULT(mark)
-        limited = [(port, port.limits) for port in switch.ports if port.limits is not None]
-        yield from storm_control.default_flows(mark, [limits for _, limits in limited])
-        for port, limits in limited:
-            limited_port = _PortFlowBuilder(port, limits)
-            yield from limited_port.sending()
-            yield from storm_control.port_flows(port.ofport, limits)
-            yield from limited_port.receiving()
-        yield from packet_in_shares.share_flows(switch)
+        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
+        """Yield the flows in groups, so that a changed port compiles only its own limits."""
+        limited = [port for port in switch.ports if port.limits is not None]
+        limits = [port.limits for port in limited]
+        yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits), _default_flows)
+        yield Parts(limited, _port_part)
+        yield from packet_in_shares.share_parts(switch)
 
     def meters(self, switch: Switch) -> Iterator[Meter]:
         """Yield the meters that the QoS flows of one bridge use."""
@@ -180,6 +178,24 @@ class Qos:
             if port.limits is not None:
                 yield from _port_meters(port.limits)
         yield from packet_in_shares.share_meters(switch)
+
+
+def _default_flows(mark: int, has_networks: bool, limits: list[PortLimits]) -> Iterator[Flow]:
+    if has_networks:
+        yield _FROM_DEFAULT(mark)
+        yield _TO_DEFAULT(mark)
+    yield from storm_control.default_flows(mark, limits)
+
+
+def _port_part(port: SwitchPort) -> Part:
+    return Part(port.ofport, (port, port.limits), _port_flows)
+
+
+def _port_flows(port: SwitchPort, limits: PortLimits) -> Iterator[Flow]:
+    builder = _PortFlowBuilder(port, limits)
+    yield from builder.sending()
+    yield from storm_control.port_flows(port.ofport, limits)
+    yield from builder.receiving()
 
 
 APP = Qos()

@@ -5,13 +5,14 @@ The limit drops only the copies, never the original packets.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Set
 
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import PACKET_IN_SLOT, Meter, meter_id
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Switch, SwitchNetwork
 from vswitchctl.pipeline import meters
+from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import flow
 from vswitchctl.pipeline.punt import send_in_share
@@ -38,21 +39,27 @@ The total rate is divided equally among the tenants of the bridge.
 """
 
 
-def share_flows(switch: Switch) -> Iterator[Flow]:
+def share_parts(switch: Switch) -> Iterator[Part]:
     """Yield the flows that limit each tenant's packet-ins. A bridge without ACLs or routers needs none."""
     if not _sends_packet_ins(switch):
         return
-    mark = cookie(switch.owner)
-    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
     # Packet-ins for inbound NAT traffic count against the rate limit of the receiving tenant.
     routed = {network.tag for router in switch.routers for network in router.networks}
     routed -= {nat.tag for nat in switch.nats}
-    meter_ids = _meter_ids(switch.networks)
-    for network in switch.networks:
-        actions = [send_in_share(network.tenant, meter_ids[network.tenant])]
-        yield flow(PUNT, BY_NETWORK, {NETWORK: network.tag}, actions, cookie=mark)
-        if network.tag in routed:
-            yield flow(PUNT, BY_SENDER, {ROUTED_FROM: network.tag}, actions, cookie=mark)
+    tenants = {network.tag: network.tenant for network in switch.networks}
+    yield Part("shares", (switch.owner, tenants, routed, _meter_ids(switch.networks)), _share_flows)
+
+
+def _share_flows(
+    owner: Owner, tenants: Mapping[int, str], routed: Set[int], meter_ids: Mapping[str, int]
+) -> Iterator[Flow]:
+    mark = cookie(owner)
+    yield flow(PUNT, DEFAULT, {}, [send_in_share()], cookie=mark)
+    for tag, tenant in tenants.items():
+        actions = [send_in_share(tenant, meter_ids[tenant])]
+        yield flow(PUNT, BY_NETWORK, {NETWORK: tag}, actions, cookie=mark)
+        if tag in routed:
+            yield flow(PUNT, BY_SENDER, {ROUTED_FROM: tag}, actions, cookie=mark)
 
 
 def share_meters(switch: Switch) -> Iterator[Meter]:

@@ -9,20 +9,23 @@ ICMP errors, such as "time exceeded", are sent only while the daemon is running.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_network
 
 from openflow_apps.acl.gateway_ping import clear_connection_state
 from openflow_apps.icmp_arp_tcp_replies import NO_ROUTE, PACKET_TOO_BIG, TIME_EXCEEDED, icmp_error
 from openflow_apps.routing import next_hop
 from openflow_apps.routing.floating import floating_flows, floating_known_flows, load_virtual_ip
+from openflow_apps.routing.neighbours import neighbour_parts
 from openflow_apps.routing.next_hop import address_words, learn_and_reply_template, learning_flows
 from openflow_apps.routing.next_hop_probes import counting_flows
 from openflow_apps.switching.arp_nd import SOLICITED_OVERRIDE, advertisement_fields
-from vswitchctl.model.flow import Flow
-from vswitchctl.model.switch import RoutedNetwork, Switch, SwitchRouter
+from vswitchctl.model.flow import Entry, Flow
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.model.switch import NextHop, NextHopProbe, RoutedNetwork, Switch, SwitchRouter
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, check_pkt_larger, dec_ttl, load, move, set_field
+from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
 from vswitchctl.pipeline.ip import ETHERNET, version_of
@@ -49,14 +52,13 @@ from vswitchctl.pipeline.tables import (
     L2_LOOKUP,
     MTU,
     NEIGHBOUR,
-    NEXT,
     OUTPUT,
     ROUTE,
     Table,
 )
 
 KNOWN_ADDRESS, TO_GATEWAY_MAC, DEFAULT = 100, 90, 0
-"""The flow priorities in the OpenFlow tables `gateway` and `neighbour`.
+"""The flow priorities in the OpenFlow table `gateway`.
 
 A match on a known IP address overrides a match on only the gateway's MAC address.
 """
@@ -192,16 +194,6 @@ def _echo_reply_template(version: int) -> Template:
 ANSWER_PING = {version: _echo_reply_template(version) for version in _IP}
 _OWN = {
     version: Template(ROUTE, OWN, {ROUTER: Var("router"), f.ETH_TYPE: ip, _DST[version]: Var("address")})
-    for version, ip in _IP.items()
-}
-_NEIGHBOUR = {
-    version: Template(
-        NEIGHBOUR,
-        KNOWN_ADDRESS,
-        {NETWORK: Var("network"), f.ETH_TYPE: ip, _DST[version]: Var("address")},
-        [set_field(f.ETH_DST, Var("mac"))],
-        goto=NEXT,
-    )
     for version, ip in _IP.items()
 }
 
@@ -369,35 +361,44 @@ class Routing:
         }
     )
 
-    def compile(self, switch: Switch) -> Iterator[Flow]:
+    def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows of all routers on one bridge."""
-        mark = cookie(switch.owner)
+        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
+        """Yield the flows in groups, so that a new endpoint compiles only its own neighbour entries."""
         if switch.networks or switch.routers:
-            yield _NOT_TO_GATEWAY(mark)
-        if switch.routers:
-            yield _ADVERTISE(mark)
-            for template in _DROP_INVALID:
-                yield template(mark)
-        for hop in switch.next_hops:
-            yield from learning_flows(hop, ANSWER_NEXT_HOP_ARP)
-        yield from counting_flows(switch.next_hop_probes)
+            yield Part("shared", (switch.owner, bool(switch.routers)), _shared_flows)
+        yield Part("next hops", (switch.next_hops, switch.next_hop_probes), _next_hop_flows)
         if any(router.floating for router in switch.routers):
-            yield from floating_known_flows(switch.owner)
-        for router in switch.routers:
-            versions_with_mtu = {
-                version for network in router.networks if network.mtu for version, _ in network.subnets
-            } | {route.version for route in router.routes if route.mtu}
-            for network in router.networks:
-                yield from _gateway_flows(network, router.number, versions_with_mtu)
-            yield from _routing_table_flows(router)
-            for neighbour in router.neighbours:
-                yield _NEIGHBOUR[neighbour.version](
-                    cookie(neighbour.owner),
-                    network=neighbour.tag,
-                    address=neighbour.address,
-                    mac=neighbour.mac,
-                )
-            yield from floating_flows(router)
+            yield Part("virtual IPs", (switch.owner,), floating_known_flows)
+        yield Parts(switch.routers, _router_part)
+        yield neighbour_parts(switch.routers)
+
+
+def _shared_flows(owner: Owner, has_routers: bool) -> Iterator[Flow]:
+    for template in (_NOT_TO_GATEWAY, _ADVERTISE, *_DROP_INVALID) if has_routers else (_NOT_TO_GATEWAY,):
+        yield template(cookie(owner))
+
+
+def _next_hop_flows(hops: Sequence[NextHop], probes: Sequence[NextHopProbe]) -> Iterator[Flow]:
+    for hop in hops:
+        yield from learning_flows(hop, ANSWER_NEXT_HOP_ARP)
+    yield from counting_flows(probes)
+
+
+def _router_part(router: SwitchRouter) -> Part:
+    return Part(router.number, (replace(router, neighbours=()),), _router_flows)
+
+
+def _router_flows(router: SwitchRouter) -> Iterator[Flow]:
+    versions_with_mtu = {
+        version for network in router.networks if network.mtu for version, _ in network.subnets
+    } | {route.version for route in router.routes if route.mtu}
+    for network in router.networks:
+        yield from _gateway_flows(network, router.number, versions_with_mtu)
+    yield from _routing_table_flows(router)
+    yield from floating_flows(router)
 
 
 APP = Routing()

@@ -9,14 +9,15 @@ port.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from vswitchctl import frames
-from vswitchctl.model.flow import Flow
+from vswitchctl.model.flow import Entry, Flow
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import Membership, Switch, SwitchPort
+from vswitchctl.model.switch import KnownMac, Membership, Switch, SwitchPort
 from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
+from vswitchctl.pipeline.app import Part, Parts, single
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Template, Var
 from vswitchctl.pipeline.fields import ETH_DST, ETH_SRC, GROUP_BIT, IN_PORT
@@ -97,29 +98,27 @@ class Learning:
     tables: tuple[Table, ...] = (L2_LEARNING, L2_LEARNED)
     reads: tuple[str, ...] = ("owner", "macs", "networks", "ports")
 
-    def compile(self, switch: Switch) -> Iterator[Flow]:
+    def compile(self, switch: Switch) -> Iterator[Entry]:
         """Yield the flows with learn actions. The switch itself adds the learned flows."""
+        return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
+
+    def parts(self, switch: Switch) -> Iterator[Part | Parts]:
+        """Yield the flows in groups, so that a new endpoint compiles only the flows of its MAC address."""
         if switch.networks:
-            mark = cookie(switch.owner)
-            yield _GROUP_SOURCE(mark)
-            yield _NOTHING_TO_LEARN(mark)
+            yield Part("shared", (switch.owner,), _shared_flows)
         ageing = {network.tag: network.ageing for network in switch.networks}
-        for port in switch.ports:
-            for membership in port.memberships:
-                if membership.learn:
-                    yield _LEARN(
-                        cookie(port.owner),
-                        network=membership.tag,
-                        port=port.ofport,
-                        ageing=ageing[membership.tag],
-                        limit=membership.limit,
-                        learned=learned_cookie(port, membership),
-                    )
+        ports = {port.ofport: port for port in switch.ports for member in port.memberships if member.learn}
+        for ofport, port in ports.items():
+            yield Part(ofport, (port, ageing), _port_flows)
         learning = {network.tag for network in switch.networks if network.learns}
+        if not learning:
+            return
         for network in switch.networks:
             # Never learn the gateway's MAC address, because the gateway exists on every bridge.
             if network.learns and network.gateway is not None:
-                yield _KNOWN_SOURCE(cookie(network.owner), network=network.tag, mac=network.gateway)
+                yield Part(
+                    ("gateway", network.tag), (network.owner, network.tag, network.gateway), _known_flows
+                )
         attached = {
             (port.ofport, membership.tag)
             for port in switch.ports
@@ -127,18 +126,48 @@ class Learning:
             for membership in port.memberships
             if not membership.learn
         }
-        for entry in switch.macs:
-            if entry.tag in learning:
-                yield _KNOWN_SOURCE(cookie(entry.owner), network=entry.tag, mac=entry.mac)
-                if (entry.ofport, entry.tag) in attached:
-                    yield _DUPLICATE_SOURCE(
-                        cookie(entry.owner),
-                        network=entry.tag,
-                        mac=entry.mac,
-                        ageing=ageing[entry.tag],
-                        limit=SINGLE_FLOW_LIMIT,
-                        learned=cookie(entry.owner, LEARNED_RULE),
-                    )
+        macs = [entry for entry in switch.macs if entry.tag in learning]
+        yield Parts(macs, _known_part)
+        for entry in macs:
+            if (entry.ofport, entry.tag) in attached:
+                yield Part(("duplicate", entry.tag, entry.mac), (entry, ageing[entry.tag]), _duplicate_flows)
+
+
+def _shared_flows(owner: Owner) -> Iterator[Flow]:
+    yield _GROUP_SOURCE(cookie(owner))
+    yield _NOTHING_TO_LEARN(cookie(owner))
+
+
+def _port_flows(port: SwitchPort, ageing: Mapping[int, int]) -> Iterator[Flow]:
+    for membership in port.memberships:
+        if membership.learn:
+            yield _LEARN(
+                cookie(port.owner),
+                network=membership.tag,
+                port=port.ofport,
+                ageing=ageing[membership.tag],
+                limit=membership.limit,
+                learned=learned_cookie(port, membership),
+            )
+
+
+def _known_part(entry: KnownMac) -> Part:
+    return Part((entry.tag, entry.mac), (entry.owner, entry.tag, entry.mac), _known_flows)
+
+
+def _known_flows(owner: Owner, tag: int, mac: int) -> Iterator[Flow]:
+    yield _KNOWN_SOURCE(cookie(owner), network=tag, mac=mac)
+
+
+def _duplicate_flows(entry: KnownMac, ageing: int) -> Iterator[Flow]:
+    yield _DUPLICATE_SOURCE(
+        cookie(entry.owner),
+        network=entry.tag,
+        mac=entry.mac,
+        ageing=ageing,
+        limit=SINGLE_FLOW_LIMIT,
+        learned=cookie(entry.owner, LEARNED_RULE),
+    )
 
 
 APP = Learning()

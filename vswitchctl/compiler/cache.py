@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from operator import eq
 from types import FunctionType
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -22,18 +23,19 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 Arguments = tuple[Any, ...]
+Comparison = bool | Callable[[Any, Any], bool]
 
 
 class Value(Generic[T_co]):
     """A key that identifies an input or an intermediate result in the compiler's cache.
 
     By default, storing a different object under the key counts as a change. If `compare` is true, storing an
-    equal object is not a change.
+    equal object is not a change. `compare` may also be a function that tests two objects for equality.
     """
 
-    def __init__(self, name: str, *, compare: bool = False) -> None:
+    def __init__(self, name: str, *, compare: Comparison = False) -> None:
         self.name = name
-        self.compare = compare
+        self.compare = eq if compare is True else compare
 
     def recipe(self) -> tuple[Callable[..., T_co], Sequence[Value[Any]]]:
         """Return how to calculate this value, as a pair of a function and its inputs."""
@@ -46,7 +48,9 @@ class Step(Value[T_co]):
     The function must not modify its inputs.
     """
 
-    def __init__(self, function: Callable[..., T_co], *inputs: Value[Any], compare: bool = False) -> None:
+    def __init__(
+        self, function: Callable[..., T_co], *inputs: Value[Any], compare: Comparison = False
+    ) -> None:
         refuse_hidden_inputs(function)
         super().__init__(function.__name__, compare=compare)
         self.function = function
@@ -56,7 +60,7 @@ class Step(Value[T_co]):
         return self.function, self.inputs
 
 
-def step(*inputs: Value[Any], compare: bool = False) -> Callable[[Callable[..., T]], Step[T]]:
+def step(*inputs: Value[Any], compare: Comparison = False) -> Callable[[Callable[..., T]], Step[T]]:
     """Return a decorator that makes a function a cached compile step with the given inputs."""
     return lambda function: Step(function, *inputs, compare=compare)
 
@@ -176,7 +180,7 @@ class Cache:
 
     def _store(self, value: Value[Any], entry: _Entry) -> None:
         previous = self._entries.get(value)
-        if value.compare and previous is not None and previous.result == entry.result:
+        if value.compare and previous is not None and value.compare(previous.result, entry.result):
             entry = _Entry(entry.arguments, previous.result, entry.items)
         self._entries[value] = entry
 

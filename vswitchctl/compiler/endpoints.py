@@ -12,11 +12,12 @@ from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
-from vswitchctl.compiler.inputs import LAYOUT
+from vswitchctl.compiler.inputs import LAYOUT, node_index
 from vswitchctl.model.document.derived_macs import derived_mac
+from vswitchctl.model.document.node_index import Member, NodeIndex
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Interface, Namespace, Node, Topology, Vm
+from vswitchctl.model.topology import Interface, Namespace, Topology, Vm
 
 
 class Range(NamedTuple):
@@ -82,31 +83,40 @@ class Endpoint(NamedTuple):
     learned: int
 
 
-@step(ITEMS, LAYOUT)
-def all_endpoints(items: Items, layout: Topology) -> dict[str, Endpoint]:
+@step(ITEMS, LAYOUT, node_index)
+def network_endpoints(items: Items, layout: Topology, index: NodeIndex) -> dict[str, dict[str, Endpoint]]:
+    """Return the interfaces of all hosts by network. An unchanged network keeps its dict object."""
+    return {
+        network: items.get_group(network, _member_endpoints, layout.name, members)
+        for network, members in index.members.items()
+    }
+
+
+def _member_endpoints(items: Items, topology: str, members: Sequence[Member]) -> dict[str, Endpoint]:
+    return dict([items.get(member[:2], _named_endpoint, topology, *member) for member in members])
+
+
+@step(network_endpoints)
+def all_endpoints(networks: Mapping[str, Mapping[str, Endpoint]]) -> dict[str, Endpoint]:
     """Return the interfaces of all hosts by their names, which have the form 'node:interface'."""
     endpoints: dict[str, Endpoint] = {}
-    topology = layout.name
-    for name, node in layout.nodes.items():
-        endpoints.update(items.get(name, _node_endpoints, topology, name, node))
+    for members in networks.values():
+        endpoints.update(members)
     return endpoints
 
 
-def _node_endpoints(topology: str, node_name: str, node: Node) -> dict[str, Endpoint]:
-    endpoints = {}
-    for name, interface in node.interfaces.items() if isinstance(node, (Namespace, Vm)) else ():
-        end = f"{node_name}:{name}"
-        mac = interface.mac or (derived_mac(topology, end) if isinstance(node, Namespace) else nic_of(name))
-        any_mac = _allows_other_macs(interface, mac)
-        endpoints[end] = Endpoint(
-            interface,
-            Owner(topology, f"interfaces/{end}"),
-            mac_number(mac),
-            tuple([host_range(text) for text in interface.ip]),
-            any_mac,
-            interface.learn_limit if any_mac else 0,
-        )
-    return endpoints
+def _named_endpoint(topology: str, node_name: str, name: str, node: Namespace | Vm) -> tuple[str, Endpoint]:
+    end, interface = f"{node_name}:{name}", node.interfaces[name]
+    mac = interface.mac or (derived_mac(topology, end) if isinstance(node, Namespace) else nic_of(name))
+    any_mac = _allows_other_macs(interface, mac)
+    return end, Endpoint(
+        interface,
+        Owner(topology, f"interfaces/{end}"),
+        mac_number(mac),
+        tuple([host_range(text) for text in interface.ip]),
+        any_mac,
+        interface.learn_limit if any_mac else 0,
+    )
 
 
 def has_undeclared_macs(topology: Topology, end: str) -> bool:

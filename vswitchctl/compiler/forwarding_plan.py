@@ -7,61 +7,118 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from vswitchctl.compiler.cache import Step, step
+from vswitchctl.compiler.cache import ITEMS, Items, Step, step
 from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
 from vswitchctl.compiler.feature_hooks import Amendments, Memberships, amend, collect_amendments
-from vswitchctl.compiler.inputs import FAILED_TUNNELS, FORMER_BRIDGES, LAYOUT, TAGS, VNIS, uplink_nodes
+from vswitchctl.compiler.inputs import (
+    FORMER_BRIDGES,
+    LAYOUT,
+    TAGS,
+    VNIS,
+    uplink_nodes,
+)
+from vswitchctl.compiler.layout_parts import host_layout, link_index, routing_layout
 from vswitchctl.compiler.learning import learn_limit, learning_networks, network_limits
 from vswitchctl.compiler.migration_ports import find_migration_bridges
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import HOST_END, Wiring
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Membership
 from vswitchctl.model.topology import LinuxBridge, Overlay, Topology, Uplink
-from vswitchctl.topology.graph.failed_tunnels import FailedLinks
-from vswitchctl.topology.graph.paths import Neighbour, forwarding, wires
+from vswitchctl.topology.graph.paths import (
+    Forwarding,
+    LinkIndex,
+    Neighbour,
+    compute_paths,
+    network_shape,
+    wires,
+)
 
 
 class Site(NamedTuple):
     """The runtime data that this host needs to calculate the forwarding paths of a topology.
 
-    - `bridges` names this host's Open vSwitch bridges.
-    - `failed` contains the broken tunnels of all hosts.
-    - `between` pairs each interface of a migrating VM with its bridge on the VM's previous or next host.
+    `bridges` names this host's Open vSwitch bridges.
     """
 
     bridges: frozenset[str]
     vnis: Mapping[str, int]
-    failed: FailedLinks = frozenset()
-    between: frozenset[tuple[str, str]] = frozenset()
 
 
-@step(LAYOUT, host_wiring, VNIS, FAILED_TUNNELS, FORMER_BRIDGES, compare=True)
-def _site(
-    layout: Topology,
-    wiring: Wiring,
-    vnis: Mapping[str, int],
-    failed: FailedLinks,
-    former: frozenset[tuple[str, str]],
-) -> Site:
-    bridges = frozenset(name for name in wiring.ovs.bridges if name in layout.nodes)
-    return Site(bridges, vnis, failed, find_migration_bridges(layout, wiring, former))
+@step(host_layout, host_wiring, VNIS, compare=True)
+def _site(layout: Topology, wiring: Wiring, vnis: Mapping[str, int]) -> Site:
+    return Site(frozenset(name for name in wiring.ovs.bridges if name in layout.nodes), vnis)
+
+
+_migration_bridges = Step(find_migration_bridges, host_layout, host_wiring, FORMER_BRIDGES, compare=True)
+
+
+@step(ITEMS, LAYOUT, link_index, _migration_bridges, compare=True)
+def switch_paths(
+    items: Items, layout: Topology, links: LinkIndex, migrating: frozenset[tuple[str, str]]
+) -> dict[str, Forwarding]:
+    """Return the paths of each network without its endpoints. Networks of equal shape share their paths."""
+    further = defaultdict[str, set[str]](set)
+    for end, bridge in migrating:
+        if (interface := layout.interface(end)) is not None:
+            further[interface.network].add(bridge)
+    shapes = {network: network_shape(links, network, further[network]) for network in layout.networks}
+    paths = {shape: items.get(shape, compute_paths, shape) for shape in set(shapes.values())}
+    return {network: paths[shape] for network, shape in shapes.items()}
+
+
+@step(link_index, compare=True)
+def switch_links(links: LinkIndex) -> LinkIndex:
+    """Return the link index of the whole topology, without the attached endpoints and uplinks."""
+    return replace(links, attached={})
+
+
+def _links_of_part(part: Topology, links: LinkIndex) -> LinkIndex:
+    return replace(links, attached=wires(part, links.failed).attached)
+
+
+def _endpoints_of_part(part: Topology, endpoints: Mapping[str, Endpoint]) -> Mapping[str, Endpoint]:
+    ends = index_nodes(part).interfaces
+    return endpoints if len(ends) == len(endpoints) else {end: endpoints[end] for end in ends}
+
+
+routing_links = Step(_links_of_part, routing_layout, switch_links)
+host_endpoints = Step(_endpoints_of_part, host_layout, all_endpoints, compare=True)
+
+
+@step(all_endpoints, compare=True)
+def _learning_endpoints(endpoints: Mapping[str, Endpoint]) -> dict[str, Endpoint]:
+    return {end: endpoint for end, endpoint in endpoints.items() if endpoint.any_mac}
+
+
+@step(routing_layout, _learning_endpoints, compare=True)
+def networks_that_learn(layout: Topology, endpoints: Mapping[str, Endpoint]) -> frozenset[str]:
+    """Return the networks in which a port on any host learns MAC addresses."""
+    return learning_networks(layout) | {endpoint.interface.network for endpoint in endpoints.values()}
+
+
+_learn_limits = Step(network_limits, routing_layout, _learning_endpoints)
 
 
 class ForwardingPlan:
     """The forwarding paths between the switches of a topology, for each network.
 
-    `bridges` lists this host's bridges in the order of the topology file.
+    `bridges` lists this host's bridges in the order of the topology file. The paths serve the whole
+    topology, but the plan lists only the endpoints of one part from `layout_parts.py`.
     """
 
     def __init__(
         self,
         topology: Topology,
         ends: Mapping[str, Endpoint],
+        links: LinkIndex,
+        paths: Mapping[str, Forwarding],
         uplinks: Mapping[str, Uplink],
         tags: Mapping[str, int],
         site: Site,
@@ -79,18 +136,8 @@ class ForwardingPlan:
         }
         trunks = [(end, host) for end, host in self.host_ends.items() if uplinks[end].trunk]
         self.natives = dict(trunks) | {host: end for end, host in trunks}
-        self.learning_networks = learning_networks(topology) | {
-            end.interface.network for end in ends.values() if end.any_mac
-        }
-        self.links = wires(topology, site.failed)
-        migration_bridges = defaultdict[str, set[str]](set)
-        for end, bridge in site.between:
-            if end in ends:
-                migration_bridges[ends[end].interface.network].add(bridge)
-        self.paths = {
-            network: forwarding(topology, network, self.links, migration_bridges.get(network, ()))
-            for network in topology.networks
-        }
+        self.links = links
+        self.paths = {name: paths[name].with_attached(links.attached[name]) for name in topology.networks}
 
     def owner(self, entity: str) -> Owner:
         return Owner(self.topology.name, entity)
@@ -108,16 +155,23 @@ class ForwardingPlan:
         return [end for end, switch in self.paths[network].attached.items() if switch == bridge]
 
 
-forwarding_plan = Step(ForwardingPlan, LAYOUT, all_endpoints, uplink_nodes, TAGS, _site)
+_host_links = Step(_links_of_part, host_layout, switch_links)
+_routing_endpoints = Step(_endpoints_of_part, routing_layout, all_endpoints, compare=True)
+_shared_inputs = switch_paths, uplink_nodes, TAGS, _site
+
+forwarding_plan = Step(ForwardingPlan, host_layout, host_endpoints, _host_links, *_shared_inputs)
+"""This plan lists the endpoints that can have a port on this host."""
+
+routing_plan = Step(ForwardingPlan, routing_layout, _routing_endpoints, routing_links, *_shared_inputs)
+"""This plan lists the endpoints on which routes and NAT depend."""
 
 
-@step(forwarding_plan, collect_amendments(lambda hooks: hooks.memberships))
+@step(forwarding_plan, _learn_limits, collect_amendments(lambda hooks: hooks.memberships))
 def port_memberships(
-    plan: ForwardingPlan, amendments: Amendments[Memberships]
+    plan: ForwardingPlan, learn_limits: Mapping[str, int], amendments: Amendments[Memberships]
 ) -> dict[tuple[str, str], tuple[Membership, ...]]:
     """Return the networks that each port carries, keyed by (bridge, connected interface or switch)."""
     memberships: Memberships = defaultdict(list)
-    learn_limits = network_limits(plan.topology, plan.ends)
     for network, paths in plan.paths.items():
         for end, switch in paths.attached.items():
             if switch in plan.site.bridges:
@@ -127,7 +181,7 @@ def port_memberships(
                     memberships[switch, plan.host_ends[end]].append(membership)
         for bridge in plan.bridges_of(network):
             for neighbour in paths.around(bridge):
-                membership = _link_membership(plan, network, bridge, neighbour, learn_limits[network])
+                membership = _link_membership(plan, network, bridge, neighbour, learn_limits.get(network, 0))
                 memberships[bridge, neighbour.switch].append(membership)
     amend(memberships, amendments)
     return {place: tuple(networks) for place, networks in memberships.items()}

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from vswitchctl.compiler.cache import Cache, Step, Value, step
+from vswitchctl.model.document.node_index import NodeIndex, index_nodes
 from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.domains import VmFacts
 from vswitchctl.model.state.host_device import DeviceUse
@@ -15,10 +16,11 @@ from vswitchctl.model.topology import Bridge, Topology, Uplink, Vm
 from vswitchctl.pipeline.app import App
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks
 from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.layout_and_policy import is_same_layout
 
 APPS = Value[Sequence[App]]("apps")
 
-LAYOUT = Value[Topology]("layout")
+LAYOUT = Value[Topology]("layout", compare=is_same_layout)
 """This compiler input holds the topology without its groups and ACLs.
 
 If a compile step does not need ACLs, use this input instead of `TOPOLOGY`. The step's result then stays
@@ -86,14 +88,19 @@ def set_fields(cache: Cache, inputs: Iterable[Value[Any]], source: Stored | Fact
         cache.set(value, getattr(source, value.name))
 
 
-local_layout = Step(local_part, LAYOUT, HOST, HOME_HOST)
+local_layout = Step(local_part, LAYOUT, HOST, HOME_HOST, compare=is_same_layout)
 layout_mtus = Step(network_mtus, LAYOUT, compare=True)
 
 
 @step(LAYOUT)
-def uplink_nodes(layout: Topology) -> dict[str, Uplink]:
+def node_index(layout: Topology) -> NodeIndex:
+    return index_nodes(layout)
+
+
+@step(node_index, compare=True)
+def uplink_nodes(index: NodeIndex) -> dict[str, Uplink]:
     """Return the uplinks of all hosts."""
-    return {name: node for name, node in layout.nodes.items() if type(node) is Uplink}
+    return {name: node for name, node in index.infrastructure.items() if type(node) is Uplink}
 
 
 @step(local_layout, compare=True)

@@ -9,11 +9,23 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
-from vswitchctl.compiler.endpoints import Endpoint, SharedRanges, exclusive_addresses, shared_ranges
+from vswitchctl.compiler.endpoints import (
+    Endpoint,
+    SharedRanges,
+    exclusive_addresses,
+    network_endpoints,
+    shared_ranges,
+)
 from vswitchctl.compiler.feature_hooks import Collected, MacLocation
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import (
+    ForwardingPlan,
+    forwarding_plan,
+    routing_plan,
+)
+from vswitchctl.compiler.layout_parts import link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn
+from vswitchctl.topology.graph.paths import Hop, LinkIndex
 
 
 class MacTable(NamedTuple):
@@ -39,26 +51,49 @@ class _NetworkView(NamedTuple):
     peers: list[str]
 
 
-@step(forwarding_plan)
-def _network_views(plan: ForwardingPlan) -> dict[tuple[str, str], _NetworkView]:
-    shared = shared_ranges((end, endpoint.interface) for end, endpoint in plan.ends.items())
+@step(ITEMS, routing_plan, link_index, network_endpoints, compare=True)
+def _network_views(
+    items: Items, plan: ForwardingPlan, links: LinkIndex, endpoints: Mapping[str, Mapping[str, Endpoint]]
+) -> dict[tuple[str, str], _NetworkView]:
     views = {}
     for network, paths in plan.paths.items():
-        bridges = plan.bridges_of(network)
-        if not bridges:
-            continue
-        attached = {end: switch for end, switch in paths.attached.items() if end in plan.ends}
-        ends, endpoints = list(attached), [plan.ends[end] for end in attached]
-        for bridge in bridges:
-            hops = {switch: paths.next_hop.get((bridge, switch), "") for switch in set(attached.values())}
-            peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
-            views[bridge, network] = _NetworkView(
-                plan.tags[network], bridge in hops, shared.get(network, ()), ends, endpoints, peers
-            )
+        inputs = (
+            network,
+            plan.tags[network],
+            paths.next_hop,
+            links.attached[network],
+            endpoints.get(network, {}),
+        )
+        for bridge in plan.bridges_of(network):
+            views[bridge, network] = items.get((bridge, network), _network_view, bridge, *inputs)
     return views
 
 
-@step(ITEMS, forwarding_plan, _network_views, port_numbers, Collected(lambda name, hooks: {name: hooks.macs}))
+def _network_view(
+    bridge: str,
+    network: str,
+    tag: int,
+    next_hop: Mapping[Hop, str],
+    switches: Mapping[str, str],
+    endpoints: Mapping[str, Endpoint],
+) -> _NetworkView:
+    shared = shared_ranges((end, endpoint.interface) for end, endpoint in endpoints.items()).get(network, ())
+    attached = {end: switch for end, switch in switches.items() if end in endpoints}
+    hops = {switch: next_hop.get((bridge, switch), "") for switch in set(attached.values())}
+    peers = [end if switch == bridge else hops[switch] for end, switch in attached.items()]
+    return _NetworkView(
+        tag, bridge in hops, shared, list(attached), [endpoints[end] for end in attached], peers
+    )
+
+
+@step(
+    ITEMS,
+    forwarding_plan,
+    _network_views,
+    port_numbers,
+    Collected(lambda name, hooks: {name: hooks.macs}),
+    compare=True,
+)
 def mac_tables(
     items: Items,
     plan: ForwardingPlan,

@@ -11,7 +11,7 @@ from typing import Any
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendments, Collected, SwitchNetworks, amend, collect_amendments
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan, networks_that_learn
 from vswitchctl.compiler.known_macs import MacTable, mac_tables
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers, switch_ports
 from vswitchctl.model.state.resources import Owner
@@ -21,12 +21,21 @@ _BridgeValues = Mapping[str, Mapping[str, Any]]
 """A nested dict that maps the name of a field or feature to its value for each bridge."""
 
 
-@step(forwarding_plan, port_numbers, collect_amendments(lambda hooks: hooks.networks))
+@step(
+    forwarding_plan,
+    port_numbers,
+    networks_that_learn,
+    collect_amendments(lambda hooks: hooks.networks),
+    compare=True,
+)
 def _networks(
-    plan: ForwardingPlan, numbers: PortNumbers, amendments: Amendments[SwitchNetworks]
+    plan: ForwardingPlan,
+    numbers: PortNumbers,
+    learning: frozenset[str],
+    amendments: Amendments[SwitchNetworks],
 ) -> dict[str, tuple[SwitchNetwork, ...]]:
     networks = {
-        (bridge, name): _network(plan, numbers, bridge, name)
+        (bridge, name): _network(plan, numbers, bridge, name, learns=name in learning)
         for name in plan.paths
         for bridge in plan.bridges_of(name)
     }
@@ -37,7 +46,9 @@ def _networks(
     return {bridge: tuple(sorted(by_bridge[bridge], key=attrgetter("tag"))) for bridge in plan.bridges}
 
 
-def _network(plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str) -> SwitchNetwork:
+def _network(
+    plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str, *, learns: bool
+) -> SwitchNetwork:
     ends, branches = plan.attached_ends(name, bridge), plan.branches(name, bridge)
     ends += [plan.host_ends[end] for end in ends if end in plan.host_ends]
 
@@ -50,7 +61,7 @@ def _network(plan: ForwardingPlan, numbers: PortNumbers, bridge: str, name: str)
     return SwitchNetwork(
         plan.tags[name],
         plan.owner(f"networks/{name}"),
-        name in plan.learning_networks,
+        learns,
         flood_ports(),
         declared.mac_ageing,
         split=tuple((plan.meshes[overlay], flood_ports(overlay)) for overlay in overlays),
@@ -67,7 +78,7 @@ def _feature_results(results: _BridgeValues) -> dict[str, Mapping[str, Any]]:
     return {bridge: _on_bridge(results, bridge) for bridge in set[str]().union(*results.values())}
 
 
-@step(forwarding_plan)
+@step(forwarding_plan, compare=True)
 def _bridge_owners(plan: ForwardingPlan) -> list[tuple[str, Owner]]:
     return [(bridge, plan.owner(f"nodes/{bridge}")) for bridge in plan.bridges]
 

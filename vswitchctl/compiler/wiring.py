@@ -10,6 +10,7 @@ from vswitchctl.compiler.cache import ITEMS, Cache, Items, Step, step
 from vswitchctl.compiler.feature_hooks import Amendments, Collected, amend, collect_amendments
 from vswitchctl.compiler.inputs import (
     FACT_INPUTS,
+    FAILED_TUNNELS,
     HOME_HOST,
     LAYOUT,
     device_facts,
@@ -18,6 +19,7 @@ from vswitchctl.compiler.inputs import (
     own_vms,
     set_fields,
 )
+from vswitchctl.compiler.layout_parts import host_layout
 from vswitchctl.compiler.used_uplinks import KernelUplink
 from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
 from vswitchctl.compiler.wiring_links import add_links
@@ -29,7 +31,14 @@ from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.queries.current_hosts import expected
 
 
-@step(ITEMS, LAYOUT, local_layout, device_facts, layout_mtus, collect_amendments(lambda hooks: hooks.devices))
+@step(
+    ITEMS,
+    host_layout,
+    local_layout,
+    device_facts,
+    layout_mtus,
+    collect_amendments(lambda hooks: hooks.devices),
+)
 def _without_vms(
     items: Items,
     layout: Topology,
@@ -38,7 +47,7 @@ def _without_vms(
     mtus: Mapping[str, int],
     amendments: Amendments[WiringBuilder],
 ) -> WiringBuilder:
-    """Collect the network devices of a topology that do not depend on which VMs are running."""
+    """Collect the network devices of a topology, except for the TAP devices of VMs."""
     with_expected_vms, expected_nics = expected(layout, local, facts.host)
     builder = WiringBuilder(with_expected_vms, facts, mtus, expected_nics)
     for name, node in local.nodes.items():
@@ -71,6 +80,7 @@ def compile_wiring(topology: Topology, facts: Facts, home: str = HOME) -> Wiring
     cache = Cache()
     set_fields(cache, FACT_INPUTS, facts)
     cache.set(LAYOUT, topology)
+    cache.set(FAILED_TUNNELS, frozenset())
     cache.set(HOME_HOST, home)
     cache.set(own_vms, facts.vms)
     return cache.get(host_wiring)

@@ -5,9 +5,11 @@ A cached result that depends on only one half stays valid when the other half ch
 
 from __future__ import annotations
 
+from typing import Any
+
 from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
-from vswitchctl.topology.object_reuse import POLICY_SECTIONS
+from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, POLICY_SECTIONS
 
 
 class LayoutSplitter:
@@ -36,3 +38,22 @@ class LayoutSplitter:
         half = Topology(name=topology.name).model_copy(update=dict(zip(names, values, strict=True)))
         self._known[policy] = values, half
         return half
+
+
+def is_same_layout(old: Topology, new: Topology) -> bool:
+    """Check whether two layouts are equal, including the order of all keys."""
+    if len(old.nodes) != len(new.nodes) or old.links != new.links:
+        return False
+    return all(_is_same_section(getattr(old, name), getattr(new, name)) for name in LAYOUT_FIELDS)
+
+
+def _is_same_section(old: Any, new: Any) -> bool:
+    if old is new or old != new:
+        return old is new
+    if not isinstance(old, dict):
+        return True
+    # Equal entities can differ in the order of their keys, which their JSON shows.
+    return list(old) == list(new) and all(
+        a is b or a.model_dump_json(warnings=False) == b.model_dump_json(warnings=False)
+        for a, b in zip(old.values(), new.values(), strict=True)
+    )

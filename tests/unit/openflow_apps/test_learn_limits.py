@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
-from vswitchctl.compiler.cache import Items
+from vswitchctl.compiler.cache import Cache
 from vswitchctl.compiler.endpoints import all_endpoints
+from vswitchctl.compiler.inputs import LAYOUT
 from vswitchctl.compiler.learning import learn_limit, network_limits
 from vswitchctl.model.topology import LEARN_LIMIT, Topology
 
@@ -118,4 +119,6 @@ def test_links_between_bridges_have_room_for_all() -> None:
         (topology(wan=7, lan0=5, nested=3, other=1), {"lan": 16, "lab": 7}),
         (topology(), {"lan": 4 * LEARN_LIMIT, "lab": LEARN_LIMIT}),
     ):
-        assert network_limits(whole, all_endpoints.function(Items(), whole)) == found
+        cache = Cache()
+        cache.set(LAYOUT, whole)
+        assert network_limits(whole, cache.get(all_endpoints)) == found

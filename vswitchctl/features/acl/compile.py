@@ -8,15 +8,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from vswitchctl.compiler.cache import Step, step
-from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
+from vswitchctl.compiler.endpoints import Endpoint
 from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.compiler.forwarding_plan import host_endpoints
 from vswitchctl.compiler.inputs import LAYOUT, RULE_PLACES, TOPOLOGY, ZONES
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers, switch_ports
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.model.switch import AclSet, Coverage, PortAcl, SwitchPort
 from vswitchctl.topology.queries.hashed_numbers import Names, number_acl_sets
 
-_set_numbers = Step(number_acl_sets, LAYOUT)
+_set_numbers = Step(number_acl_sets, LAYOUT, compare=True)
 _acl_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, _set_numbers, RULE_PLACES)
 
 
@@ -25,7 +26,7 @@ def _coverage(acl_sets: Sequence[AclSet]) -> dict[int, Coverage]:
     return {acl_set.number: acl_set.coverage for acl_set in acl_sets}
 
 
-@step(all_endpoints, ZONES, _set_numbers, _coverage)
+@step(host_endpoints, ZONES, _set_numbers, _coverage, compare=True)
 def _interface_acls(
     endpoints: Mapping[str, Endpoint],
     zones: Mapping[str, int],

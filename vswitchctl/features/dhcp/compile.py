@@ -12,7 +12,7 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import NamedTuple
 
-from vswitchctl.compiler.cache import Step, step
+from vswitchctl.compiler.cache import ITEMS, Step, step
 from vswitchctl.compiler.endpoints import link_local, mac_number
 from vswitchctl.compiler.feature_hooks import (
     Amendment,
@@ -22,10 +22,15 @@ from vswitchctl.compiler.feature_hooks import (
     SwitchNetworks,
 )
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.compiler.inputs import LAYOUT, local_layout
+from vswitchctl.compiler.inputs import layout_mtus, local_layout, node_index
+from vswitchctl.compiler.layout_parts import host_layout, layout_settings
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.compiler.wiring_builder import WiringBuilder
-from vswitchctl.features.dhcp.compile_dnsmasq import DEVICE, ServicePlace, compile_services
+from vswitchctl.features.dhcp.compile_dnsmasq import (
+    DEVICE,
+    ServicePlace,
+    compile_changed_services,
+)
 from vswitchctl.model.document.device_names import service_end
 from vswitchctl.model.state.resources import (
     ROOT,
@@ -75,7 +80,7 @@ def switch_service(topology: Topology, network: str, tag: int, ofport: int, owne
     )
 
 
-@step(LAYOUT, local_layout)
+@step(host_layout, local_layout, compare=True)
 def _places(layout: Topology, local: Topology) -> tuple[ServicePlace, ...]:
     return tuple(service_places(layout, local))
 
@@ -113,7 +118,7 @@ class _ServicePort(NamedTuple):
     clients: tuple[int, ...]
 
 
-@step(_places, forwarding_plan, port_numbers)
+@step(_places, forwarding_plan, port_numbers, compare=True)
 def _service_ports(
     places: Sequence[ServicePlace], plan: ForwardingPlan, numbers: PortNumbers
 ) -> list[_ServicePort]:
@@ -159,5 +164,7 @@ HOOKS = CompileHooks(
     macs=_service_macs,
     networks=Amendment(_add_flood_lists, _service_ports),
     switch_fields={"services": _bridge_services},
-    state_fields={"services": Step(compile_services, LAYOUT, _places)},
+    state_fields={
+        "services": Step(compile_changed_services, ITEMS, layout_settings, node_index, layout_mtus, _places)
+    },
 )

@@ -6,9 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from vswitchctl.compiler.cache import Items
 from vswitchctl.features.dhcp.compile_options import OWN_OPTIONS, client_lines, client_tag, subnet_lines
 from vswitchctl.features.dhcp.reply_options import NetworkReplies
 from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.document.node_index import Member, NodeIndex, index_nodes
 from vswitchctl.model.state.resources import Owner, ServiceSpec
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.graph.mtu import network_mtus
@@ -45,13 +47,30 @@ class ServicePlace(NamedTuple):
 
 def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Mapping[str, ServiceSpec]:
     """Return the configuration files of each dnsmasq instance, keyed by the name of its namespace."""
-    if not places:
-        return {}
-    mtus, reserved, reachable = network_mtus(topology), reservations(topology), _reachable_networks(topology)
-    files = {
-        name: _DnsmasqFiles(topology, name, mtus[name], reserved, reachable.get(name, (name,)))
-        for name in {place.network for place in places}
+    return compile_changed_services(Items(), topology, index_nodes(topology), network_mtus(topology), places)
+
+
+def compile_changed_services(
+    items: Items,
+    topology: Topology,
+    index: NodeIndex,
+    mtus: Mapping[str, int],
+    places: Sequence[ServicePlace],
+) -> Mapping[str, ServiceSpec]:
+    """Return the files of each dnsmasq instance, and reuse the files of unchanged networks.
+
+    The nodes come from `index`, so `topology` does not have to contain them.
+    """
+    reachable = _reachable_networks(topology)
+    served = {place.network: reachable.get(place.network, (place.network,)) for place in places}
+    clients = {
+        name: items.get(("clients", name), _network_clients, topology, name, index.members.get(name, ()))
+        for name in set[str]().union(*served.values())
     }
+    files = {}
+    for name, together in served.items():
+        reserved = {network: clients[network][1] for network in together}
+        files[name] = items.get(name, _DnsmasqFiles, clients[name][0], name, mtus[name], reserved, together)
     return {
         place.namespace: ServiceSpec(
             Owner(topology.name, f"networks/{place.network}"),
@@ -63,6 +82,14 @@ def compile_services(topology: Topology, places: tuple[ServicePlace, ...]) -> Ma
         )
         for place in places
     }
+
+
+def _network_clients(
+    topology: Topology, network: str, members: Sequence[Member]
+) -> tuple[Topology, tuple[Reservation, ...]]:
+    """Return the topology reduced to the nodes of one network, and the reservations of that network."""
+    part = topology.model_copy(update={"nodes": {name: node for name, _, node in members}})
+    return part, reservations(part).get(network, ())
 
 
 def _reachable_networks(topology: Topology) -> dict[str, tuple[str, ...]]:

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.compiler.inputs import LAYOUT, local_layout, uplink_nodes
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan, switch_links
+from vswitchctl.compiler.inputs import local_layout, uplink_nodes
+from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.features.lan.compile_active_gateway import active_addresses, bridge_gateways
@@ -21,10 +22,10 @@ from vswitchctl.model.document.derived_macs import vlan_probe_station
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.switch import VlanResponder
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph.paths import pair, wires
+from vswitchctl.topology.graph.paths import LinkIndex, pair
 
 
-@step(forwarding_plan, uplink_nodes, local_layout)
+@step(routing_plan, uplink_nodes, local_layout)
 def _vlan_responders(
     plan: ForwardingPlan, uplinks: Mapping[str, Uplink], local: Topology
 ) -> dict[str, VlanResponder]:
@@ -44,8 +45,8 @@ def _vlan_responders(
     return responders
 
 
-@step(LAYOUT, host_wiring)
-def _lan_uplinks(topology: Topology, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
+@step(routing_layout, switch_links, host_wiring)
+def _lan_uplinks(topology: Topology, links: LinkIndex, wiring: Wiring) -> dict[PortKey, tuple[str, str, str]]:
     """Return this host's uplink ports on the physical LANs that are shared between hosts."""
     uplinks = {name for name, node in topology.nodes.items() if type(node) is Uplink}
     if not uplinks:
@@ -55,7 +56,7 @@ def _lan_uplinks(topology: Topology, wiring: Wiring) -> dict[PortKey, tuple[str,
         for (bridge, end), key in wiring.ports.items()
         if end in uplinks
     }
-    lans = wires(topology).lans.values() if local_ports else ()
+    lans = links.lans.values() if local_ports else ()
     shared = {uplink for uplinks in lans for uplink in uplinks}
     return {
         key: (topology.name, *pair(bridge, end))

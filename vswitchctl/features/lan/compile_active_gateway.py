@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import HEARTBEATS
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring import host_wiring
@@ -33,7 +33,7 @@ def _received_heartbeats(
     return received
 
 
-@step(forwarding_plan, lan_plan, port_numbers)
+@step(routing_plan, lan_plan, port_numbers, compare=True)
 def _standby_gateways(
     plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
 ) -> dict[str, tuple[LanGateway, ...]]:

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import Memberships
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.compiler.inputs import LAYOUT, local_layout, uplink_nodes
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_links, routing_plan
+from vswitchctl.compiler.inputs import local_layout
+from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring_builder import HOST_END, WiringBuilder
 from vswitchctl.features.lan.failover_order import lan_gateways, mark
@@ -19,7 +20,7 @@ from vswitchctl.model.document.device_names import device_name
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey
 from vswitchctl.model.switch import LanGateway, LanWatch, Membership
 from vswitchctl.model.topology import Topology, Uplink
-from vswitchctl.topology.graph.paths import Forwarding, LinkIndex, wires
+from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
 from vswitchctl.topology.queries.routing import routed_subnets
 
 
@@ -29,18 +30,6 @@ def heartbeat_end(uplink: str) -> str:
     The double colon prevents a clash with the name of a real endpoint.
     """
     return f"{uplink}::heartbeat"
-
-
-def find_heartbeat_uplinks(topology: Topology, here: Topology) -> Iterator[tuple[str, str]]:
-    """Yield (uplink, bridge) for each local uplink that sends heartbeats for gateway failover.
-
-    The argument `here` is this host's part of the topology.
-    """
-    if any(isinstance(node, Uplink) for node in here.nodes.values()) and topology.routers:
-        links = wires(topology)
-        for uplink, network in lan_gateways(topology, links).watched.items():
-            if uplink in here.nodes:
-                yield uplink, links.attached[network][uplink]
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,11 +132,16 @@ def _preceding_heartbeat_ids(topology: str, uplink: str, order: Sequence[str]) -
     return frozenset(mark(topology, other) for other in order[: order.index(uplink)])
 
 
-@step(LAYOUT, local_layout, uplink_nodes)
-def heartbeat_uplinks(
-    layout: Topology, local: Topology, uplinks: Mapping[str, Uplink]
-) -> list[tuple[str, str]]:
-    return list(find_heartbeat_uplinks(layout, local)) if uplinks else []
+@step(routing_layout, routing_links)
+def _all_heartbeat_uplinks(layout: Topology, links: LinkIndex) -> list[tuple[str, str]]:
+    watched = lan_gateways(layout, links).watched
+    return [(uplink, links.attached[network][uplink]) for uplink, network in watched.items()]
+
+
+@step(_all_heartbeat_uplinks, local_layout, compare=True)
+def heartbeat_uplinks(uplinks: Sequence[tuple[str, str]], local: Topology) -> list[tuple[str, str]]:
+    """Return (uplink, bridge) for each local uplink that sends heartbeats for gateway failover."""
+    return [(uplink, bridge) for uplink, bridge in uplinks if uplink in local.nodes]
 
 
 def add_heartbeat_devices(builder: WiringBuilder, uplinks: Iterable[tuple[str, str]]) -> None:
@@ -169,12 +163,12 @@ def _add_heartbeat_ports(builder: WiringBuilder, uplink: str, bridge: str) -> No
     builder.ovs.ports[PortKey(bridge, first)] = OvsPortSpec(owner, "patch", second, heartbeat=heartbeat_id)
 
 
-@step(forwarding_plan, nat_plan)
+@step(routing_plan, nat_plan)
 def lan_plan(plan: ForwardingPlan, nats: NatPlan) -> LanPlan:
     return LanPlan(plan.topology, plan.links, plan.tags, plan.paths, plan.site.bridges, nats)
 
 
-@step(forwarding_plan, lan_plan, port_numbers)
+@step(routing_plan, lan_plan, port_numbers, compare=True)
 def heartbeat_watches(
     plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
 ) -> dict[str, tuple[LanWatch, ...]]:

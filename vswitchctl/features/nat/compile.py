@@ -12,7 +12,7 @@ from itertools import chain
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import CompileHooks, MacLocation
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import MISSING_MODULES, SYSTEM_DATAPATH
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
@@ -21,7 +21,7 @@ from vswitchctl.features.nat.compile_translations import OuterHop, attached_oute
 from vswitchctl.model.switch import LanGateway, SwitchNat
 
 
-@step(forwarding_plan, attached_outer_hops)
+@step(routing_plan, attached_outer_hops)
 def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]) -> list[MacLocation]:
     """Return static MAC table entries that direct outbound packets to the bridge that performs NAT.
 

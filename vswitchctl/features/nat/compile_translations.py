@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
 from vswitchctl.compiler.inputs import ZONES
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
@@ -314,12 +314,17 @@ def _compile_forwards(topology: Topology, router: Router) -> Iterator[ForwardNat
             yield ForwardNat(number, address, PROTOCOLS[forward.protocol], masks, targets)
 
 
-@step(forwarding_plan, ZONES)
+@step(routing_plan, ZONES, compare=True)
+def _router_zones(plan: ForwardingPlan, zones: Mapping[str, int]) -> dict[str, int]:
+    return {key: zones[key] for name in plan.topology.routers if (key := f"routers/{name}") in zones}
+
+
+@step(routing_plan, _router_zones)
 def nat_plan(plan: ForwardingPlan, zones: Mapping[str, int]) -> NatPlan:
     return NatPlan(plan.topology, plan.tags, zones, plan.links, plan.paths, plan.site.bridges)
 
 
-@step(forwarding_plan)
+@step(routing_plan)
 def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
     """Return the upstream next hops of NAT routers by network. Skip next hops that are not connected."""
     return {
@@ -330,7 +335,7 @@ def attached_outer_hops(plan: ForwardingPlan) -> dict[str, list[OuterHop]]:
     }
 
 
-@step(forwarding_plan, nat_plan, attached_outer_hops, port_numbers)
+@step(routing_plan, nat_plan, attached_outer_hops, port_numbers, compare=True)
 def bridge_translations(
     plan: ForwardingPlan, nats: NatPlan, outer: Mapping[str, Sequence[OuterHop]], numbers: PortNumbers
 ) -> dict[str, tuple[SwitchNat, ...]]:

@@ -9,11 +9,11 @@ from vswitchctl.compiler.endpoints import (
     Endpoint,
     Range,
     address_range,
-    all_endpoints,
     link_local,
     mac_number,
 )
 from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.compiler.forwarding_plan import host_endpoints
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.model.switch import AllowedSource, PortSecurity, Prefix
@@ -79,7 +79,7 @@ def _outermost_prefixes(ranges: Iterable[Range], version: int) -> tuple[Prefix, 
     return tuple([(prefix.address, prefix.length) for prefix in outermost])
 
 
-@step(ITEMS, all_endpoints, host_wiring)
+@step(ITEMS, host_endpoints, host_wiring)
 def _security(
     items: Items, endpoints: Mapping[str, Endpoint], wiring: Wiring
 ) -> dict[str, PortSecurity | None]:

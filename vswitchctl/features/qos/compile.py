@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 
 from vswitchctl.compiler.cache import ITEMS, Items, step
@@ -10,12 +10,14 @@ from vswitchctl.compiler.endpoints import Endpoint, all_endpoints
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, SwitchNetworks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.compiler.inputs import LAYOUT, METERS
+from vswitchctl.compiler.layout_parts import host_layout, link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
 from vswitchctl.features.qos.compile_queues import port_queues, queue_number, queue_remarks
 from vswitchctl.model.document.qos import BothWays, burst_bits, dscp_number, rate_bits
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import Limit, PortLimits
 from vswitchctl.model.topology import Interface, Network, Qos, Topology, Uplink
+from vswitchctl.topology.graph.paths import LinkIndex
 
 BURST_DIVISOR = 4
 """The default burst is the rate divided by this number, which gives 250 ms of traffic.
@@ -75,12 +77,7 @@ def _build_port_limits(
     )
 
 
-def has_inbound_meter(topology: Topology, end: str) -> bool:
-    """Return whether a meter limits the traffic to the endpoint."""
-    interface = topology.interface(end)
-    profile = topology.qos.get(interface.qos or "") if interface is not None else None
-    if profile is None:
-        return False
+def _needs_inbound_meter(profile: Qos) -> bool:
     rate = None if profile.mechanism == "queue" else profile.max_rate
     return any(value is not None and value.way(inbound=True) is not None for value in (rate, profile.max_pps))
 
@@ -105,7 +102,7 @@ def _packet_rate_limit(rate: int | None) -> Limit | None:
     return None if rate is None else Limit(rate, max(rate // BURST_DIVISOR, 1))
 
 
-@step(ITEMS, LAYOUT, METERS, port_numbers)
+@step(ITEMS, host_layout, METERS, port_numbers, compare=True)
 def _port_limits(
     items: Items, layout: Topology, meters: Mapping[str, int], ports: PortNumbers
 ) -> dict[str, PortLimits | None]:
@@ -117,14 +114,23 @@ def _port_limits(
     }
 
 
-@step(LAYOUT, all_endpoints)
-def _limited_receivers(layout: Topology, endpoints: Mapping[str, Endpoint]) -> list[str]:
-    return [end for end in endpoints if has_inbound_meter(layout, end)] if layout.qos else []
+@step(LAYOUT, all_endpoints, link_index, compare=True)
+def _limited_receivers(
+    layout: Topology, endpoints: Mapping[str, Endpoint], links: LinkIndex
+) -> dict[str, set[str]]:
+    """Map each network to the switches that have an endpoint with an inbound rate limit."""
+    limited = {name for name, profile in layout.qos.items() if _needs_inbound_meter(profile)}
+    switches: dict[str, set[str]] = {}
+    for end, endpoint in endpoints.items() if limited else ():
+        network = endpoint.interface.network
+        if endpoint.interface.qos in limited and end in links.attached[network]:
+            switches.setdefault(network, set()).add(links.attached[network][end])
+    return switches
 
 
 @step(forwarding_plan, port_numbers, _limited_receivers)
 def _links_to_limits(
-    plan: ForwardingPlan, numbers: PortNumbers, receivers: Sequence[str]
+    plan: ForwardingPlan, numbers: PortNumbers, receivers: Mapping[str, set[str]]
 ) -> dict[tuple[str, str], tuple[int, ...]]:
     """Map (bridge, network) to the ports that flood frames to other switches.
 
@@ -136,9 +142,9 @@ def _links_to_limits(
         (bridge, network): numbers_towards(
             numbers, bridge, (branch.switch for branch in plan.branches(network, bridge))
         )
-        for network, paths in plan.paths.items()
+        for network, switches in receivers.items()
         for bridge in plan.bridges_of(network)
-        if any(paths.attached.get(end, bridge) != bridge for end in receivers)
+        if switches != {bridge}
     }
 
 

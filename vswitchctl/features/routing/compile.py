@@ -8,20 +8,41 @@ from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
 
-from vswitchctl.compiler.cache import Step, step
+from vswitchctl.compiler.cache import ITEMS, Items, Step, step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, MacLocation, SwitchNetworks
-from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
+from vswitchctl.compiler.inputs import LAYOUT
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
+from vswitchctl.features.routing.compile_neighbours import endpoint_neighbours, with_neighbours
 from vswitchctl.features.routing.compile_next_hop_probes import NextHopProbes
 from vswitchctl.features.routing.compile_routers import RouterPlan
-from vswitchctl.model.switch import NextHop, NextHopProbe, SwitchRouter
+from vswitchctl.model.document.placement import HOME
+from vswitchctl.model.switch import Neighbour, NextHop, NextHopProbe, SwitchRouter
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.graph.mtu import find_routed_mtu_limits
 
-_routing = Step(RouterPlan, forwarding_plan)
+
+@step(LAYOUT, routing_plan, compare=True)
+def _mtu_limits(layout: Topology, plan: ForwardingPlan) -> dict[str, Mapping[str, int]]:
+    limits_on_host = find_routed_mtu_limits(layout)
+    return {bridge: limits_on_host(plan.places.get(bridge, HOME)) for bridge in plan.bridges}
 
 
-@step(_routing)
-def _routers(routing: RouterPlan) -> Mapping[str, tuple[SwitchRouter, ...]]:
-    return routing.by_bridge
+_routing = Step(RouterPlan, routing_plan, _mtu_limits)
+
+
+@step(ITEMS, _routing, endpoint_neighbours, compare=True)
+def _routers(
+    items: Items, routing: RouterPlan, neighbours: Mapping[int, Sequence[Neighbour]]
+) -> Mapping[str, tuple[SwitchRouter, ...]]:
+    def complete(bridge: str, router: SwitchRouter) -> SwitchRouter:
+        entries = [neighbours.get(network.tag, ()) for network in router.networks]
+        return items.get((bridge, router.number), with_neighbours, router, entries)
+
+    return {
+        bridge: tuple(complete(bridge, router) for router in routers)
+        for bridge, routers in routing.by_bridge.items()
+    }
 
 
 def _set_gateways(networks: SwitchNetworks, routing: RouterPlan) -> None:
@@ -30,7 +51,7 @@ def _set_gateways(networks: SwitchNetworks, routing: RouterPlan) -> None:
             networks[place] = replace(network, gateway=routing.gateways[network.tag])
 
 
-@step(forwarding_plan, _routing)
+@step(routing_plan, _routing)
 def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocation]:
     """Return static MAC table entries for external next hops, such as physical routers.
 
@@ -47,7 +68,7 @@ def _next_hop_macs(plan: ForwardingPlan, routing: RouterPlan) -> list[MacLocatio
     return locations
 
 
-@step(forwarding_plan, _routing, port_numbers)
+@step(routing_plan, _routing, port_numbers, compare=True)
 def _next_hops(
     plan: ForwardingPlan, routing: RouterPlan, numbers: PortNumbers
 ) -> dict[str, tuple[NextHop, ...]]:
@@ -65,7 +86,7 @@ def _next_hops(
     return {bridge: tuple(sorted(hops, key=order)) for bridge, hops in by_bridge.items()}
 
 
-@step(forwarding_plan, _routing, port_numbers, _next_hops)
+@step(routing_plan, _routing, port_numbers, _next_hops, compare=True)
 def _bridge_probes(
     plan: ForwardingPlan,
     routing: RouterPlan,

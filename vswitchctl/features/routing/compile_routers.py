@@ -10,11 +10,9 @@ from typing import NamedTuple
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.features.routing.compile_virtual_ips import RouterVirtualIps
-from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import CONNECTED_ROUTE, Neighbour, RoutedNetwork, SwitchRoute, SwitchRouter
 from vswitchctl.model.topology import Router, RouterRoute, Topology
-from vswitchctl.topology.graph.mtu import find_routed_mtu_limits
 from vswitchctl.topology.graph.paths import LinkIndex
 from vswitchctl.topology.queries.hashed_numbers import router_numbers
 from vswitchctl.topology.queries.routing import (
@@ -36,7 +34,7 @@ EntryBridges = frozenset[str]
 class RouterPlan:
     """The compiled routers of a topology, with their gateway MAC addresses and external next hops."""
 
-    def __init__(self, plan: ForwardingPlan) -> None:
+    def __init__(self, plan: ForwardingPlan, mtu_limits: Mapping[str, Mapping[str, int]]) -> None:
         self.routers = switch_routers(plan.topology, plan.tags, plan.links)
         self.gateways = {
             network.tag: network.mac for _, router in self.routers for network in router.networks
@@ -46,12 +44,8 @@ class RouterPlan:
             for network, paths in plan.paths.items()
         }
         self.by_bridge: dict[str, tuple[SwitchRouter, ...]] = {}
-        mtus_on_host = find_routed_mtu_limits(plan.topology)
         for bridge in plan.bridges:
-            mtus = {
-                plan.tags[network]: mtu
-                for network, mtu in mtus_on_host(plan.places.get(bridge, HOME)).items()
-            }
+            mtus = {plan.tags[network]: mtu for network, mtu in mtu_limits[bridge].items()}
             self.by_bridge[bridge] = tuple(
                 with_mtus(router, mtus) for entries, router in self.routers if bridge in entries
             )

@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks
-from vswitchctl.compiler.inputs import DEVICES, HOST, LAYOUT, TUNNEL_ENDS, local_layout, own_ofports
+from vswitchctl.compiler.inputs import DEVICES, HOST, TUNNEL_ENDS, local_layout, own_ofports
+from vswitchctl.compiler.layout_parts import routing_layout
 from vswitchctl.compiler.switch_assembly import switches_for_meters
 from vswitchctl.compiler.wiring import host_wiring, ovs_state
 from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
@@ -103,7 +104,7 @@ def _route_to(host: Host, remote: str) -> RouteSpec:
     return RouteSpec(str(ip_network(target)), max(matches, default=(0, ""))[1])
 
 
-@step(LAYOUT, local_layout, HOST)
+@step(routing_layout, local_layout, HOST)
 def _local_tunnels(layout: Topology, local: Topology, host: str) -> tuple[Topology, list[Tunnel]]:
     return layout, list(tunnels(layout, local, host))
 

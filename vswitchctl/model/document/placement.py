@@ -10,8 +10,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from vswitchctl.memo import Latest
-from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology, split_end
+from vswitchctl.memo import Recent
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology
 
 HOME = ""
 """The placeholder host name for a topology without a `hosts` key.
@@ -78,20 +79,29 @@ def layout_parts(topology: Topology) -> tuple[object, ...]:
 
 def _compute_placement(topology: Topology) -> Mapping[str, str]:
     only_host = _only_host(topology)
-    declared_hosts = {name: _declared_location(node, only_host) for name, node in topology.nodes.items()}
-    node_hosts = {name: place for name, place in declared_hosts.items() if place is not None}
+    infrastructure = index_nodes(topology).infrastructure
+    node_hosts = {
+        name: place
+        for name, node in topology.nodes.items()
+        if (place := _declared_location(node, only_host) if name in infrastructure else node.host) is not None  # type: ignore[union-attr]  # VMs and namespaces have a host.
+    }
+    unplaced = topology.nodes.keys() - node_hosts.keys()
+    unplaced -= {name for name, node in infrastructure.items() if isinstance(node, (Bridge, Spanning))}
     neighbours = defaultdict[str, list[str]](list)
     for link in topology.links:
-        a, b = (split_end(end)[0] for end in link.ends)
+        first, second = link.ends
+        a, b = first.partition(":")[0], second.partition(":")[0]
         neighbours[a].append(b)
         neighbours[b].append(a)
     # Place each node without an explicit host on the host of its neighbour.
     # Do not infer a bridge's host from its links, because linked bridges can be on different hosts.
     queue = list(node_hosts)
     for bridge in queue:
+        if not unplaced:
+            break
         for name in neighbours[bridge]:
-            node = topology.nodes.get(name)
-            if name not in node_hosts and node is not None and not isinstance(node, Bridge | Spanning):
+            if name in unplaced:
+                unplaced.remove(name)
                 node_hosts[name] = node_hosts[bridge]
                 queue.append(name)
     if only_host is not None:
@@ -104,7 +114,7 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
     return node_hosts
 
 
-_LAST_PLACEMENT: Final = Latest(_compute_placement, layout_parts)
+_LAST_PLACEMENT: Final = Recent(_compute_placement, layout_parts)
 """Caches the node-to-host mapping, because compiling a topology reads it about a dozen times."""
 
 
@@ -149,12 +159,20 @@ def local_part(topology: Topology, host: str, home: str) -> Topology:
     """Return the topology reduced to the nodes on the given host and the links between these nodes."""
     if not topology.hosts and is_here(HOME, host, home):
         return topology
-    nodes = {
-        name: topology.nodes[name]
-        for name, location in placement(topology).items()
-        if is_here(location, host, home)
-    }
-    links = tuple(link for link in topology.links if all(split_end(end)[0] in nodes for end in link.ends))
+    places = placement(topology)
+    local_places = {place for place in set(places.values()) if is_here(place, host, home)}
+    return with_only_nodes(
+        topology, {name: topology.nodes[name] for name, place in places.items() if place in local_places}
+    )
+
+
+def with_only_nodes(topology: Topology, nodes: Mapping[str, Node]) -> Topology:
+    """Return the topology reduced to the given nodes and the links between these nodes."""
+    links = tuple(
+        link
+        for link in topology.links
+        if link.ends[0].partition(":")[0] in nodes and link.ends[1].partition(":")[0] in nodes
+    )
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 
@@ -181,7 +199,13 @@ def tunnel_ends(topology: Topology) -> Iterator[TunnelEnd]:
     if not topology.hosts:
         return
     places = placement(topology)
+    infrastructure = index_nodes(topology).infrastructure
+    bridges = {name for name, node in infrastructure.items() if type(node) is Bridge}
+    overlays = {name for name, node in infrastructure.items() if type(node) is Overlay}
     for number, link in enumerate(topology.links):
+        a, b = link.ends
+        if not ((a in bridges and b in bridges) or a in overlays or b in overlays):
+            continue
         kind = tunnel_kind(topology, link, places)
         for end, peer in link.ways if kind else ():
             mesh = topology.nodes.get(peer)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from ipaddress import ip_interface
 from typing import Final, NamedTuple
 
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Recent
 from vswitchctl.model.document.placement import (
     HOME,
     is_switch,
@@ -159,7 +159,7 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
     )
 
 
-_LAST_TUNNELS: Final = Latest(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
+_LAST_TUNNELS: Final = Recent(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
 """Caches the last result of `_find_tunnels`, because both device setup and flow generation need it."""
 
 

@@ -24,11 +24,14 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
+from vswitchctl.memo import Recent
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.document.placement import layout_parts
 from vswitchctl.model.topology import (
     Bridge,
     LinuxBridge,
@@ -89,6 +92,12 @@ class Forwarding:
     meshes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     blocked: frozenset[str] = frozenset()
 
+    def with_attached(self, attached: Mapping[str, str]) -> Forwarding:
+        """Return these paths with the given endpoints and uplinks, except for the blocked uplinks."""
+        if self.blocked:
+            attached = {end: switch for end, switch in attached.items() if end not in self.blocked}
+        return replace(self, attached=attached)
+
     def around(self, switch: str) -> Iterator[Neighbour]:
         """Yield the neighboring switches with which `switch` exchanges frames of this network."""
         for a, b in self.carried:
@@ -134,6 +143,7 @@ class LinkIndex:
     - `lans[network][uplink]` is the physical LAN behind the uplink.
     - `failed` contains the failed tunnels and uplinks, as sorted pairs of names.
     - `network_entries[network]` contains the Open vSwitch bridges at which the network's traffic enters.
+    - `linux_bridges` contains each Linux bridge as (name, network).
     """
 
     attached: Mapping[str, Mapping[str, str]]
@@ -146,6 +156,8 @@ class LinkIndex:
 
     failed: FailedLinks = frozenset()
     network_entries: Mapping[str, Collection[str]] = field(default_factory=dict)
+    overlays: frozenset[str] = frozenset()
+    linux_bridges: tuple[tuple[str, str], ...] = ()
     _members: dict[str, Mapping[Hop, str]] = field(
         default_factory=dict, init=False, repr=False, compare=False
     )
@@ -161,18 +173,25 @@ class LinkIndex:
         """
         # Cache the result, because validation calls this method once for each uplink of the network.
         if network not in self._members:
-            self._members[network] = self._find_members(network)
+            self._members[network] = _choose_uplinks(self.lan_uplinks(network), self.failed)
         return self._members[network]
 
-    def _find_members(self, network: str) -> dict[Hop, str]:
+    def lan_uplinks(self, network: str) -> LanUplinks:
+        """Return the uplinks that connect a network to physical LANs."""
         lans, attached = self.lans.get(network, {}), self.attached.get(network, {})
-        order = sorted(
-            lans, key=lambda uplink: (self.is_down(attached[uplink], uplink), uplink), reverse=True
-        )
-        return {(attached[uplink], lans[uplink]): uplink for uplink in order}
+        return tuple(zip(lans, map(attached.__getitem__, lans), lans.values(), strict=True))
 
     def is_down(self, switch: str, uplink: str) -> bool:
         return pair(switch, uplink) in self.failed
+
+
+LanUplinks = tuple[tuple[str, str, str], ...]
+"""The uplinks to physical LANs, each as (uplink, switch, LAN)."""
+
+
+def _choose_uplinks(uplinks: LanUplinks, failed: FailedLinks) -> dict[Hop, str]:
+    order = sorted(uplinks, key=lambda entry: (pair(*entry[:2]) in failed, entry[0]), reverse=True)
+    return {(switch, lan): uplink for uplink, switch, lan in order}
 
 
 SWITCH_TYPES = frozenset({Bridge, LinuxBridge, Overlay})
@@ -185,15 +204,27 @@ Testing `type(node) in SWITCH_TYPES` is faster than `isinstance` for the many no
 def wires(topology: Topology, failed: FailedLinks = frozenset()) -> LinkIndex:
     """Build the index of a topology's links, reading each link once for all networks.
 
-    `failed` contains the tunnels and uplinks that paths should avoid.
+    `failed` contains the tunnels and uplinks that paths should avoid. Callers share the index, and must not
+    modify it.
     """
-    nodes = topology.nodes
+    return _cached_link_index(topology, failed)
+
+
+def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
+    nodes, interfaces, _ = index_nodes(topology)
     attached: dict[str, dict[str, str]] = {network: {} for network in topology.networks}
     entries = defaultdict[str, set[str]](set)
     switch_nodes = {name: node for name, node in nodes.items() if type(node) in SWITCH_TYPES}
     switches, trunks = sorted(switch_nodes), []
+    bridges = {name for name, node in switch_nodes.items() if type(node) is Bridge}
     for link in topology.links:
         a, b = link.ends
+        # Most links connect an interface to a bridge, and need none of the tests for other links.
+        end, peer = (b, a) if a in bridges else (a, b)
+        if peer in bridges and end in interfaces and (network := interfaces[end].network) in attached:
+            attached[network][end] = peer
+            entries[network].add(peer)
+            continue
         if a in switch_nodes and b in switch_nodes:
             trunks.append((*pair(a, b), link.cost))
         for end, peer in ((a, b), (b, a)):
@@ -213,7 +244,7 @@ def wires(topology: Topology, failed: FailedLinks = frozenset()) -> LinkIndex:
         router_entries[outer_router(network)] = frozenset(
             chain.from_iterable(router_entries[name] for name in names)
         )
-    overlays = {name for name in switches if isinstance(nodes[name], Overlay)}
+    overlays = {name for name in switches if type(nodes[name]) is Overlay}
     switch_links = around(trunks, overlays, failed) if failed else tuple(sorted(trunks))
     floating = frozenset(find_virtual_ip_ranges(topology))
     lans = lans_of(topology, attached)
@@ -226,8 +257,16 @@ def wires(topology: Topology, failed: FailedLinks = frozenset()) -> LinkIndex:
         floating,
         lans,
         failed,
-        entries,
+        dict(entries),
+        frozenset(overlays),
+        tuple((name, node.network) for name, node in switch_nodes.items() if type(node) is LinuxBridge),
     )
+
+
+_cached_link_index = Recent(
+    _build_link_index,
+    lambda topology, failed: (*layout_parts(topology), topology.networks, topology.routers, failed or None),
+)
 
 
 def _networks(topology: Topology, end: str) -> Collection[str]:
@@ -243,20 +282,61 @@ def _networks(topology: Topology, end: str) -> Collection[str]:
     return ()
 
 
+class NetworkShape(NamedTuple):
+    """The data that determines the paths of a network. Networks with equal shapes have equal paths.
+
+    A shape names no endpoint, so it stays equal if a switch of the network gets one more VM.
+
+    - `switches` contains the switches that may carry the network.
+    - `destinations` contains the switches that have an endpoint or an uplink in the network.
+    - `receiving` contains the switches that need the network's broadcasts.
+    - `entries` contains the ingress bridges of the network's router.
+    """
+
+    switches: tuple[str, ...]
+    linux_bridges: frozenset[str]
+    overlays: frozenset[str]
+    trunks: tuple[tuple[str, str, int], ...]
+    uplinks: LanUplinks
+    failed: FailedLinks
+    destinations: frozenset[str]
+    receiving: frozenset[str]
+    entries: frozenset[str]
+
+
+def network_shape(links: LinkIndex, network: str, further: Collection[str] = ()) -> NetworkShape:
+    """Return the shape of a network. The switches in `further` receive its broadcasts in any case."""
+    foreign = {name for name, carried in links.linux_bridges if carried != network}
+    destinations = frozenset(links.attached.get(network, {}).values())
+    entries = links.entries.get(links.routers.get(network, ""), frozenset())
+    return NetworkShape(
+        tuple(name for name in links.switches if name not in foreign) if foreign else links.switches,
+        frozenset(name for name, carried in links.linux_bridges if carried == network),
+        links.overlays,
+        links.trunks,
+        links.lan_uplinks(network),
+        links.failed,
+        destinations,
+        destinations.union(further, entries if network in links.floating else ()),
+        entries,
+    )
+
+
 def build_network_graph(topology: Topology, network: str, links: LinkIndex | None = None) -> nx.Graph:
     """Return the graph of the switches and LANs that may carry the network. Each edge has a `cost`."""
-    links = links or wires(topology)
+    return _build_graph(network_shape(links or wires(topology), network))
+
+
+def _build_graph(shape: NetworkShape) -> nx.Graph:
     graph = _graph_type()()
-    for name in links.switches:
-        node = topology.nodes[name]
-        if isinstance(node, Bridge | Overlay) or (isinstance(node, LinuxBridge) and node.network == network):
-            graph.add_node(name, linux=isinstance(node, LinuxBridge))
-    for a, b, cost in links.trunks:
+    for name in shape.switches:
+        graph.add_node(name, linux=name in shape.linux_bridges)
+    for a, b, cost in shape.trunks:
         if a in graph and b in graph and a != b:
             graph.add_edge(a, b, cost=cost)
-    for (switch, lan), uplink in links.members(network).items():
+    for (switch, lan), uplink in _choose_uplinks(shape.uplinks, shape.failed).items():
         graph.add_node(lan, linux=False)
-        graph.add_edge(switch, lan, cost=1 + FAILED_LINK_PENALTY * links.is_down(switch, uplink))
+        graph.add_edge(switch, lan, cost=1 + FAILED_LINK_PENALTY * (pair(switch, uplink) in shape.failed))
     return graph
 
 
@@ -269,23 +349,26 @@ def forwarding(
     network's traffic.
     """
     links = links or wires(topology)
-    attached = links.attached.get(network, {})
-    entries = links.entries.get(links.routers.get(network, ""), frozenset())
-    if _is_one_bridge(topology, links) and not links.lans.get(network):
-        receiving = {*attached.values(), *further, *(entries if network in links.floating else ())}
-        return Forwarding(attached, {}, frozenset(), frozenset(), frozenset(links.switches) & receiving)
-    graph = build_network_graph(topology, network, links)
-    uplinks, lans = links.members(network), set(filter(is_lan, graph))
+    return compute_paths(network_shape(links, network, further)).with_attached(
+        links.attached.get(network, {})
+    )
+
+
+def compute_paths(shape: NetworkShape) -> Forwarding:
+    """Compute the paths between the switches of a network. The result lists no endpoints or uplinks."""
+    if _is_one_bridge(shape) and not shape.uplinks:
+        return Forwarding({}, {}, frozenset(), frozenset(), shape.receiving.intersection(shape.switches))
+    graph, entries = _build_graph(shape), shape.entries
+    uplinks, lans = _choose_uplinks(shape.uplinks, shape.failed), set(filter(is_lan, graph))
     forest = _spanning_forest(graph)
     used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
-    blocked = links.lans.get(network, {}).keys() - used_uplinks
-    receiving = {*further, *lans, *(entries if network in links.floating else ())}
+    blocked = {uplink for uplink, _, _ in shape.uplinks} - used_uplinks
     tree = _prune(
-        forest, {*attached.values(), *receiving, *(_find_linux_bridge_neighbors(forest) if entries else ())}
+        forest, {*shape.receiving, *lans, *(_find_linux_bridge_neighbors(forest) if entries else ())}
     )
     paths = tree if _has_transit_linux_bridges(tree, graph) else _unicast_graph(graph, tree, forest)
     hops = _next_hops(
-        paths, {*tree, *entries}, sorted({*attached.values(), *lans, *_find_linux_bridges(graph, tree)})
+        paths, {*tree, *entries}, sorted({*shape.destinations, *lans, *_find_linux_bridges(graph, tree)})
     )
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
     carried = flooded | {
@@ -293,12 +376,10 @@ def forwarding(
         for (switch, _), next_hop in hops.items()
         if lans.isdisjoint((switch, next_hop))
     }
-    meshes = _find_overlay_members(topology, carried)
+    meshes = _find_overlay_members(shape.overlays, carried)
     switches = set(tree) | {switch for switch, _ in hops} | set(hops.values())
     return Forwarding(
-        attached={end: switch for end, switch in attached.items() if end not in blocked}
-        if blocked
-        else attached,
+        attached={},
         next_hop=_resolve_next_hops(hops, meshes, uplinks) if meshes or lans else hops,
         tree=flooded,
         carried=carried,
@@ -308,13 +389,13 @@ def forwarding(
     )
 
 
-def _is_one_bridge(topology: Topology, links: LinkIndex) -> bool:
+def _is_one_bridge(shape: NetworkShape) -> bool:
     """Return whether the topology has exactly one switch, and that switch is an Open vSwitch bridge.
 
     Such a topology does not need networkx. Import networkx only inside functions, so that it is not loaded in
     this case.
     """
-    return len(links.switches) == 1 and isinstance(topology.nodes[links.switches[0]], Bridge)
+    return len(shape.switches) == 1 and not shape.linux_bridges and not shape.overlays
 
 
 def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, frozenset[str]]:
@@ -327,12 +408,12 @@ def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, 
     return {switch: frozenset(uplinks_by_part[number]) for switch, number in part.items()}
 
 
-def _find_overlay_members(topology: Topology, carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
+def _find_overlay_members(overlays: Collection[str], carried: Iterable[Hop]) -> dict[str, tuple[str, ...]]:
     """Map each overlay (a mesh of tunnels) to its bridges, using only the links in `carried`."""
     members: dict[str, list[str]] = defaultdict(list)
     for a, b in carried:
         for name, member in ((a, b), (b, a)):
-            if isinstance(topology.nodes[name], Overlay):
+            if name in overlays:
                 members[name].append(member)
     return {name: tuple(sorted(members[name])) for name in sorted(members)}
 

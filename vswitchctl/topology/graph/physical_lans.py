@@ -12,6 +12,7 @@ from collections.abc import Collection, Mapping
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 
@@ -35,14 +36,15 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
     """
     lans = defaultdict[str, dict[str, str]](dict)
     tagged = defaultdict[tuple[str, int], list[str]](list)
-    for name, node in topology.nodes.items():
-        if not isinstance(node, Uplink) or node.lan == SEPARATE:
+    for name, node in index_nodes(topology).infrastructure.items():
+        if type(node) is not Uplink or node.lan == SEPARATE:
             continue
+        lan = node.lan and f"lan:{node.lan}"
         for network in networks_of(node):
             if name not in attached.get(network, {}):
                 continue
-            if node.lan is not None:
-                lans[network][name] = f"lan:{node.lan}"
+            if lan is not None:
+                lans[network][name] = lan
             elif network in node.trunk:
                 tagged[network, node.trunk[network]].append(name)
     shared = {key: names for key, names in tagged.items() if len(names) > 1}
@@ -50,7 +52,7 @@ def lans_of(topology: Topology, attached: Mapping[str, Mapping[str, str]]) -> La
     for (network, vlan), names in shared.items():
         if len({places.get(attached[network][name]) for name in names}) > 1:
             lans[network] |= dict.fromkeys(names, f"vlan:{vlan}")
-    return lans
+    return dict(lans)
 
 
 def networks_of(uplink: Uplink) -> Collection[str]:

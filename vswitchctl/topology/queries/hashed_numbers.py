@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from hashlib import blake2b
 
-from vswitchctl.model.topology import EndpointNode, Topology
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import all_routers
 
 Names = tuple[str, ...]
@@ -42,16 +43,9 @@ class HashedNumberAllocator:
 
 def number_acl_sets(topology: Topology) -> dict[Names, int]:
     """Return a 32-bit ID for each list of ACLs that an interface uses, by hashing the ACL names."""
-    numbers, nodes = (
-        HashedNumberAllocator(),
-        [node for node in topology.nodes.values() if isinstance(node, EndpointNode)],
-    )
-    return {
-        names: numbers.of(*names)
-        for names in sorted(
-            {interface.acls for node in nodes for interface in node.interfaces.values() if interface.acls}
-        )
-    }
+    numbers = HashedNumberAllocator()
+    acl_lists = {interface.acls for interface in index_nodes(topology).interfaces.values()}
+    return {names: numbers.of(*names) for names in sorted(acl_lists) if names}
 
 
 def router_numbers(topology: Topology) -> dict[str, int]:

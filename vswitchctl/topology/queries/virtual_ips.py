@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import cache
 from ipaddress import ip_address, ip_interface, ip_network
 
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.topology import Topology
 from vswitchctl.topology.queries.routing import AnyNetwork, routed_subnets, router_of
 
@@ -22,7 +23,7 @@ def allowed_addresses(topology: Topology) -> Iterator[tuple[str, AnyNetwork]]:
     """
     lists = [
         (interface.network, interface.allowed)
-        for interface in topology.endpoints().values()
+        for interface in index_nodes(topology).interfaces.values()
         if interface.allowed
     ]
     for name, network in topology.networks.items():

@@ -1,0 +1,45 @@
+"""The flows that give a routed packet the MAC address of its declared destination."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.switch import Neighbour, SwitchRouter
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.actions import set_field
+from vswitchctl.pipeline.app import Part, Parts
+from vswitchctl.pipeline.cookies import cookie
+from vswitchctl.pipeline.encode import Template, Var
+from vswitchctl.pipeline.registers import NETWORK
+from vswitchctl.pipeline.tables import NEIGHBOUR, NEXT
+
+DECLARED = 100
+"""The priority of a declared address in table `neighbour`."""
+
+_NEIGHBOUR = {
+    version: Template(
+        NEIGHBOUR,
+        DECLARED,
+        {NETWORK: Var("network"), f.ETH_TYPE: eth_type, destination: Var("address")},
+        [set_field(f.ETH_DST, Var("mac"))],
+        goto=NEXT,
+    )
+    for version, eth_type, destination in ((4, f.ETH_TYPE_IPV4, f.IPV4_DST), (6, f.ETH_TYPE_IPV6, f.IPV6_DST))
+}
+
+
+def neighbour_parts(routers: Iterable[SwitchRouter]) -> Parts:
+    """Return a group of flows for each neighbour entry of the routers."""
+    return Parts(tuple(chain.from_iterable(router.neighbours for router in routers)), _neighbour_part)
+
+
+def _neighbour_part(entry: Neighbour) -> Part:
+    return Part((entry.tag, entry.version, entry.address), (entry,), _neighbour_flows)
+
+
+def _neighbour_flows(entry: Neighbour) -> Iterator[Flow]:
+    yield _NEIGHBOUR[entry.version](
+        cookie(entry.owner), network=entry.tag, address=entry.address, mac=entry.mac
+    )

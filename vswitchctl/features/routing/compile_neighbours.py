@@ -1,0 +1,60 @@
+"""Compile the neighbour entries of the endpoints on which no route depends.
+
+These entries are cached apart from the routers, so that a new VM does not recompile its router.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import chain
+from operator import attrgetter
+
+from vswitchctl.compiler.cache import ITEMS, Items, step
+from vswitchctl.compiler.endpoints import Endpoint, network_endpoints
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
+from vswitchctl.model.switch import Neighbour, SwitchRouter
+from vswitchctl.model.topology import Network
+from vswitchctl.topology.queries.routing import is_routed
+
+
+@step(ITEMS, routing_plan, network_endpoints, compare=True)
+def endpoint_neighbours(
+    items: Items, plan: ForwardingPlan, endpoints: Mapping[str, Mapping[str, Endpoint]]
+) -> dict[int, list[Neighbour]]:
+    """Return the entries of the endpoints that the routing plan omits, by the tag of their network."""
+    networks, tags = plan.topology.networks, plan.tags
+    return {
+        tags[name]: items.get_group(name, _network_entries, networks[name], tags[name], members, plan.ends)
+        for name, members in endpoints.items()
+        if name in plan.links.routers
+    }
+
+
+def _network_entries(
+    items: Items,
+    network: Network,
+    tag: int,
+    members: Mapping[str, Endpoint],
+    compiled: Mapping[str, Endpoint],
+) -> list[Neighbour]:
+    return [
+        entry
+        for end, endpoint in members.items()
+        if end not in compiled
+        for entry in items.get(end, _endpoint_entries, network, tag, endpoint)
+    ]
+
+
+def _endpoint_entries(network: Network, tag: int, endpoint: Endpoint) -> list[Neighbour]:
+    return [
+        Neighbour(tag, prefix.version, prefix.address, endpoint.mac, endpoint.owner)
+        for text, prefix in zip(endpoint.interface.ip, endpoint.addresses, strict=True)
+        if is_routed(network, text)
+    ]
+
+
+def with_neighbours(router: SwitchRouter, entries: Sequence[Sequence[Neighbour]]) -> SwitchRouter:
+    """Return a copy of the router that also has the given neighbour entries."""
+    neighbours = sorted(chain(router.neighbours, *entries), key=attrgetter("tag", "version", "address"))
+    return replace(router, neighbours=tuple(neighbours))
