@@ -79,4 +79,6 @@ def _nat_target_nodes(layout: Topology) -> Iterator[str]:
 
 
 def _select_nodes(layout: Topology, names: Set[str]) -> Topology:
+    if len(names) == len(layout.nodes):
+        return layout
     return with_only_nodes(layout, {name: node for name, node in layout.nodes.items() if name in names})

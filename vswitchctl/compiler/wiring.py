@@ -25,7 +25,8 @@ from vswitchctl.compiler.wiring_builder import Wiring, WiringBuilder
 from vswitchctl.compiler.wiring_links import add_links
 from vswitchctl.compiler.wiring_nodes import add_node
 from vswitchctl.compiler.wiring_vms import with_vm_ports
-from vswitchctl.model.document.placement import HOME
+from vswitchctl.model.document.node_index import index_nodes
+from vswitchctl.model.document.placement import HOME, with_only_nodes
 from vswitchctl.model.state.resources import Facts, OvsState, PortKey, TunnelEnds
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.topology.queries.current_hosts import expected
@@ -95,5 +96,7 @@ def compile_tunnel_ends_and_uplinks(
     """
     if not topology.hosts and Uplink not in set(map(type, topology.nodes.values())):
         return None, ()
-    wiring = compile_wiring(topology, facts, home)
+    # Tunnels and uplinks depend on neither the endpoints nor the routers.
+    infrastructure = with_only_nodes(topology, index_nodes(topology).infrastructure)
+    wiring = compile_wiring(infrastructure.model_copy(update={"routers": {}}), facts, home)
     return wiring.ends, wiring.uplinks

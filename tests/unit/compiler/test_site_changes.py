@@ -11,6 +11,7 @@ import pytest
 from tests.support.simulation.changing_site import ChangingSite, random_versions
 from vswitchctl.compiler import layout_parts
 from vswitchctl.compiler.compile import Compiler, compile_topology
+from vswitchctl.compiler.wiring import compile_tunnel_ends_and_uplinks, compile_wiring
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Facts
 from vswitchctl.pipeline.app import load_apps
@@ -70,7 +71,8 @@ def test_a_switch_over_builds_the_same_few_flows_on_any_site() -> None:
         assert calls.keys().isdisjoint({*SITE_WIDE_WORK, "_named_endpoint"})
         counts.add(calls["_build_table"])
     # The flows switch to the VM, flood to the VM, reply to ARP requests and detect a duplicate MAC address.
-    assert counts == {4}
+    # The fifth table belongs to the underlay app, and is empty on this bridge.
+    assert counts == {5}
 
 
 def test_an_apply_reuses_the_results_of_its_plan() -> None:
@@ -92,3 +94,11 @@ def test_the_order_of_floating_ips_is_part_of_the_layout() -> None:
     first, second = (topology.model_copy(update={"routers": {"edge": router}}) for router in routers)
     assert first == second
     assert not is_same_layout(first, second)
+
+
+@pytest.mark.parametrize("kernel", [False, True])
+def test_tunnel_ends_and_uplinks_match_the_complete_wiring(kernel: bool) -> None:
+    topology, facts = ChangingSite(3, 12, overlay=True).topology(), Facts(host="hv0", system_datapath=kernel)
+    wiring = compile_wiring(topology, facts)
+    assert wiring.uplinks if kernel else wiring.ends
+    assert compile_tunnel_ends_and_uplinks(topology, facts, "") == (wiring.ends, wiring.uplinks)

@@ -84,8 +84,8 @@ class AclSets:
             cached = self._sets.get(names)
             if (
                 cached is None
-                or layout_changed
                 or not cached.holds(inputs, topology)
+                or (layout_changed and self._has_outdated_peers(topology, cached))
                 or not conjunctions.take(cached.conjunctions)
             ):
                 cached = self._set(topology, names, inputs, rule_places, conjunctions)
@@ -95,6 +95,13 @@ class AclSets:
         if not same(self._last_result, acl_sets):
             self._last_result = acl_sets
         return self._last_result
+
+    def _has_outdated_peers(self, topology: Topology, cached: _CachedSet) -> bool:
+        """Check whether the addresses of a source or destination in a cached rule set have changed."""
+        return any(
+            compiled.peers is not None and compiled.peers != self._terms(topology, cast(Rule, inputs[0]).peer)
+            for inputs, compiled in cached.rules.values()
+        )
 
     def _set(
         self,

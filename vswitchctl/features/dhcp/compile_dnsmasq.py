@@ -19,11 +19,12 @@ from vswitchctl.topology.queries.dhcp import (
     MIN_IPV6_PREFIX,
     Reservation,
     ServiceAddress,
+    build_reservation,
     domain_of,
     has_default_route,
     lease_time_of,
-    reservations,
     service_addresses,
+    with_unique_names,
 )
 from vswitchctl.topology.queries.routing import AnyNetwork, router_of
 
@@ -64,13 +65,17 @@ def compile_changed_services(
     reachable = _reachable_networks(topology)
     served = {place.network: reachable.get(place.network, (place.network,)) for place in places}
     clients = {
-        name: items.get(("clients", name), _network_clients, topology, name, index.members.get(name, ()))
+        name: items.get_group(
+            ("clients", name), _network_clients, topology, name, index.members.get(name, ())
+        )
         for name in set[str]().union(*served.values())
     }
     files = {}
     for name, together in served.items():
         reserved = {network: clients[network][1] for network in together}
-        files[name] = items.get(name, _DnsmasqFiles, clients[name][0], name, mtus[name], reserved, together)
+        files[name] = items.get_group(
+            name, _DnsmasqFiles, clients[name][0], name, mtus[name], reserved, together
+        )
     return {
         place.namespace: ServiceSpec(
             Owner(topology.name, f"networks/{place.network}"),
@@ -85,11 +90,17 @@ def compile_changed_services(
 
 
 def _network_clients(
-    topology: Topology, network: str, members: Sequence[Member]
+    items: Items, topology: Topology, network: str, members: Sequence[Member]
 ) -> tuple[Topology, tuple[Reservation, ...]]:
     """Return the topology reduced to the nodes of one network, and the reservations of that network."""
     part = topology.model_copy(update={"nodes": {name: node for name, _, node in members}})
-    return part, reservations(part).get(network, ())
+    entries = []
+    for name, interface, node in members if topology.networks[network].dhcp is not None else ():
+        end = f"{name}:{interface}"
+        entries.append(
+            items.get(end, build_reservation, end, node.interfaces[interface], part.endpoint_mac(end))
+        )
+    return part, with_unique_names(entries)
 
 
 def _reachable_networks(topology: Topology) -> dict[str, tuple[str, ...]]:
@@ -105,6 +116,7 @@ class _DnsmasqFiles:
 
     def __init__(
         self,
+        items: Items,
         topology: Topology,
         name: str,
         mtu: int,
@@ -136,13 +148,16 @@ class _DnsmasqFiles:
         own_reservations = known.get(name, ())
         clients = client_lines(replies, own_reservations)
         self.reservations = _join_lines(
-            _reservation_line(reservation, domains[name], has_options=reservation.mac in clients)
+            items.get(
+                reservation.end, _reservation_line, reservation, domains[name], reservation.mac in clients
+            )
             for reservation in own_reservations
         )
-        self.names = _join_lines(
-            line
+        self.names = "".join(
+            items.get((entry.end, domain), _hosts_lines, entry, domain, network_name == name)
             for network_name, domain in domains.items()
-            for line in _hosts_lines(known.get(network_name, ()), domain, own=network_name == name)
+            for entry in known.get(network_name, ())
+            if entry.name
         )
         self.settings = _join_lines(
             [
@@ -185,7 +200,7 @@ def _join_lines(lines: Iterable[str]) -> str:
     return "".join(f"{line}\n" for line in lines if line)
 
 
-def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> str:
+def _reservation_line(one: Reservation, domain: str, has_options: bool) -> str:
     """Return an endpoint's line for dnsmasq's dhcp-hostsfile. A line holds only one IPv4 address.
 
     The host name includes the domain. Otherwise, dnsmasq would read a name such as '30m' as a lease time
@@ -199,16 +214,14 @@ def _reservation_line(one: Reservation, domain: str, *, has_options: bool) -> st
     return ",".join([one.mac, *tags, *ipv4, *ipv6, *name, *lease_time]) if ipv4 or ipv6 else ""
 
 
-def _hosts_lines(known: Iterable[Reservation], domain: str, *, own: bool) -> Iterator[str]:
-    """Yield the DNS records of one network's endpoints in the format of hosts(5).
+def _hosts_lines(reservation: Reservation, domain: str, own: bool) -> str:
+    """Return the DNS records of one endpoint in the format of hosts(5).
 
     Set `own` if the records are for the network's own DNS server. Each record then also contains the host
     name without the domain.
     """
-    for reservation in known:
-        if reservation.name:
-            short = f" {reservation.name}" if own else ""
-            yield from (f"{address} {reservation.name}.{domain}{short}" for address in reservation.addresses)
+    short = f" {reservation.name}" if own else ""
+    return _join_lines(f"{address} {reservation.name}.{domain}{short}" for address in reservation.addresses)
 
 
 def _range_lines(

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.inputs import HOME_HOST, HOST, LAYOUT, METERS, SYSTEM_DATAPATH
+from vswitchctl.compiler.inputs import HOST, METERS, SYSTEM_DATAPATH, local_layout
+from vswitchctl.compiler.layout_parts import host_layout
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring, datapath_type
 from vswitchctl.features.qos.guaranteed_rates import (
@@ -20,7 +21,6 @@ from vswitchctl.features.qos.guaranteed_rates import (
     queue_rate,
     queued_ports,
 )
-from vswitchctl.model.document.placement import local_part
 from vswitchctl.model.state.queue import Guarantee, QueuesSpec
 from vswitchctl.model.state.resources import Facts, Owner, PortKey, Remark
 from vswitchctl.model.topology import Bridge, Topology
@@ -51,9 +51,9 @@ class _Queues:
     remarks: Mapping[Owner, Remark] = field(default_factory=dict)
 
 
-@step(LAYOUT, HOST, HOME_HOST, SYSTEM_DATAPATH, METERS)
+@step(host_layout, local_layout, HOST, SYSTEM_DATAPATH, METERS, compare=True)
 def _queues(
-    topology: Topology, host: str, home: str, system_datapath: bool, numbers: Mapping[str, int]
+    topology: Topology, local: Topology, host: str, system_datapath: bool, numbers: Mapping[str, int]
 ) -> _Queues:
     if not may_have_queues(topology):
         return _Queues()
@@ -64,7 +64,6 @@ def _queues(
     def on_kernel(bridge: Bridge) -> bool:
         return datapath_type(bridge, facts) == "system"
 
-    local = local_part(topology, host, home)
     with_incoming_vms, _ = expected(topology, local, host)
     ports = attachments(with_incoming_vms)
     return _Queues(

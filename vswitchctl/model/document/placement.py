@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from itertools import compress
 from typing import Final, NamedTuple
 
-from vswitchctl.memo import Recent
+from vswitchctl.memo import Latest, Recent
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology
 
@@ -77,6 +78,14 @@ def layout_parts(topology: Topology) -> tuple[object, ...]:
     return topology.nodes, topology.links, topology.hosts
 
 
+def _find_linked_nodes(topology: Topology) -> list[tuple[str, str]]:
+    """Return the names of the two nodes of each link."""
+    return [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0]) for link in topology.links]
+
+
+_linked_nodes: Final = Latest(_find_linked_nodes, lambda topology: (topology.links,))
+
+
 def _compute_placement(topology: Topology) -> Mapping[str, str]:
     only_host = _only_host(topology)
     infrastructure = index_nodes(topology).infrastructure
@@ -88,9 +97,7 @@ def _compute_placement(topology: Topology) -> Mapping[str, str]:
     unplaced = topology.nodes.keys() - node_hosts.keys()
     unplaced -= {name for name, node in infrastructure.items() if isinstance(node, (Bridge, Spanning))}
     neighbours = defaultdict[str, list[str]](list)
-    for link in topology.links:
-        first, second = link.ends
-        a, b = first.partition(":")[0], second.partition(":")[0]
+    for a, b in _linked_nodes(topology):
         neighbours[a].append(b)
         neighbours[b].append(a)
     # Place each node without an explicit host on the host of its neighbour.
@@ -168,11 +175,7 @@ def local_part(topology: Topology, host: str, home: str) -> Topology:
 
 def with_only_nodes(topology: Topology, nodes: Mapping[str, Node]) -> Topology:
     """Return the topology reduced to the given nodes and the links between these nodes."""
-    links = tuple(
-        link
-        for link in topology.links
-        if link.ends[0].partition(":")[0] in nodes and link.ends[1].partition(":")[0] in nodes
-    )
+    links = tuple(compress(topology.links, [a in nodes and b in nodes for a, b in _linked_nodes(topology)]))
     return topology.model_copy(update={"nodes": nodes, "links": links})
 
 

@@ -25,7 +25,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -44,6 +43,16 @@ from vswitchctl.model.topology import (
 from vswitchctl.topology.graph.failed_tunnels import FAILED_LINK_PENALTY, FailedLinks, around
 from vswitchctl.topology.graph.physical_lans import Lans, is_lan, lans_of, split_forest_at_lans
 from vswitchctl.topology.graph.physical_lans import networks_of as carried_by
+from vswitchctl.topology.graph.trees import (
+    find_linux_bridge_neighbors,
+    find_linux_bridges,
+    graph_type,
+    has_transit_linux_bridges,
+    next_hops,
+    prune,
+    spanning_forest,
+    unicast_graph,
+)
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.queries.routing import networks_of, outer_router, routers_of
 from vswitchctl.topology.queries.virtual_ips import find_virtual_ip_ranges
@@ -53,21 +62,6 @@ if TYPE_CHECKING:
 
 Hop = tuple[str, str]
 """A link between two switches, as the sorted pair of their names."""
-
-
-@cache
-def _graph_type() -> type[nx.Graph]:
-    """Return a networkx graph class that has no reference cycles.
-
-    Cycles would leak memory, because the daemon excludes the objects of a compiled topology from garbage
-    collection. The class is created on first use to delay importing networkx.
-    """
-    import networkx as nx
-
-    views = nx.classes.reportviews
-    return type(
-        "Graph", (nx.Graph,), {"edges": property(views.EdgeView), "degree": property(views.DegreeView)}
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -328,7 +322,7 @@ def build_network_graph(topology: Topology, network: str, links: LinkIndex | Non
 
 
 def _build_graph(shape: NetworkShape) -> nx.Graph:
-    graph = _graph_type()()
+    graph = graph_type()()
     for name in shape.switches:
         graph.add_node(name, linux=name in shape.linux_bridges)
     for a, b, cost in shape.trunks:
@@ -360,15 +354,13 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
         return Forwarding({}, {}, frozenset(), frozenset(), shape.receiving.intersection(shape.switches))
     graph, entries = _build_graph(shape), shape.entries
     uplinks, lans = _choose_uplinks(shape.uplinks, shape.failed), set(filter(is_lan, graph))
-    forest = _spanning_forest(graph)
+    forest = spanning_forest(graph)
     used_uplinks = {uplink for member, uplink in uplinks.items() if forest.has_edge(*member)}
     blocked = {uplink for uplink, _, _ in shape.uplinks} - used_uplinks
-    tree = _prune(
-        forest, {*shape.receiving, *lans, *(_find_linux_bridge_neighbors(forest) if entries else ())}
-    )
-    paths = tree if _has_transit_linux_bridges(tree, graph) else _unicast_graph(graph, tree, forest)
-    hops = _next_hops(
-        paths, {*tree, *entries}, sorted({*shape.destinations, *lans, *_find_linux_bridges(graph, tree)})
+    tree = prune(forest, {*shape.receiving, *lans, *(find_linux_bridge_neighbors(forest) if entries else ())})
+    paths = tree if has_transit_linux_bridges(tree, graph) else unicast_graph(graph, tree, forest)
+    hops = next_hops(
+        paths, {*tree, *entries}, sorted({*shape.destinations, *lans, *find_linux_bridges(graph, tree)})
     )
     flooded = frozenset(pair(a, b) for a, b in tree.edges if lans.isdisjoint((a, b)))
     carried = flooded | {
@@ -390,9 +382,9 @@ def compute_paths(shape: NetworkShape) -> Forwarding:
 
 
 def _is_one_bridge(shape: NetworkShape) -> bool:
-    """Return whether the topology has exactly one switch, and that switch is an Open vSwitch bridge.
+    """Return whether the network has exactly one switch, and that switch is an Open vSwitch bridge.
 
-    Such a topology does not need networkx. Import networkx only inside functions, so that it is not loaded in
+    Such a network does not need networkx. Import networkx only inside functions, so that it is not loaded in
     this case.
     """
     return len(shape.switches) == 1 and not shape.linux_bridges and not shape.overlays
@@ -400,7 +392,7 @@ def _is_one_bridge(shape: NetworkShape) -> bool:
 
 def entries(topology: Topology, network: str, links: LinkIndex) -> Mapping[str, frozenset[str]]:
     """Map each switch to the uplinks that carry its traffic to physical LANs, for one network."""
-    forest = _spanning_forest(build_network_graph(topology, network, links))
+    forest = spanning_forest(build_network_graph(topology, network, links))
     part, uplinks_by_part = split_forest_at_lans(forest), defaultdict[int, set[str]](set)
     for (switch, lan), uplink in links.members(network).items():
         if forest.has_edge(switch, lan):
@@ -433,100 +425,8 @@ def _resolve_next_hops(
     }
 
 
-def _find_linux_bridges(graph: nx.Graph, among: nx.Graph) -> set[str]:
-    return {name for name in among if graph.nodes[name]["linux"]}
-
-
-def _find_linux_bridge_neighbors(forest: nx.Graph) -> set[str]:
-    """Return the neighbors of all Linux bridges in the spanning forest.
-
-    Traffic to the endpoints on a Linux bridge passes through these neighbors.
-    """
-    return {neighbor for name in _find_linux_bridges(forest, forest) for neighbor in forest.neighbors(name)}
-
-
-def _spanning_forest(graph: nx.Graph) -> nx.Graph:
-    """Return a minimum spanning forest of the graph.
-
-    Links to physical LANs are slightly preferred. Links to Linux bridges are used only as a last resort.
-    """
-    penalty = 1 + sum(cost for _, _, cost in graph.edges(data="cost"))
-    weighted = _graph_type()()
-    weighted.add_nodes_from(graph.nodes(data=True))
-    for a, b, cost in graph.edges(data="cost"):
-        linux = graph.nodes[a]["linux"] or graph.nodes[b]["linux"]
-        weighted.add_edge(a, b, cost=cost, weight=cost + penalty * linux - (is_lan(a) or is_lan(b)))
-    import networkx as nx
-
-    return nx.minimum_spanning_tree(weighted, algorithm="kruskal")
-
-
-def _prune(forest: nx.Graph, attached: set[str]) -> nx.Graph:
-    """Return a copy of the spanning forest without the branches that do not need broadcasts."""
-    tree = _graph_type()(forest)
-    leaves = [name for name in tree if tree.degree(name) <= 1]
-    while leaves:
-        name = leaves.pop()
-        if name not in tree or name in attached or tree.nodes[name]["linux"] or tree.degree(name) > 1:
-            continue
-        leaves.extend(tree.neighbors(name))
-        tree.remove_node(name)
-    return tree
-
-
 def joins_by_linux_bridges(topology: Topology, network: str, links: LinkIndex) -> bool:
     """Return whether the network's spanning tree connects Open vSwitch bridges through Linux bridges."""
     graph = build_network_graph(topology, network, links)
-    tree = _prune(_spanning_forest(graph), set(links.attached.get(network, {}).values()))
-    return _has_transit_linux_bridges(tree, graph)
-
-
-def _has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
-    """Return whether the spanning tree uses Linux bridges for transit between Open vSwitch bridges."""
-    linux = _find_linux_bridges(graph, tree)
-    import networkx as nx
-
-    groups = nx.connected_components(tree.subgraph(linux))
-    return any(
-        sum(neighbor not in linux for name in group for neighbor in tree.neighbors(name)) > 1
-        for group in groups
-    )
-
-
-def _unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph:
-    """Return the graph of the links that unicast frames may use.
-
-    The graph is the broadcast tree plus shortcuts between Open vSwitch bridges. A shortcut may not bypass a
-    physical LAN in the spanning tree.
-    """
-    linux, part = _find_linux_bridges(graph, graph), split_forest_at_lans(forest)
-    paths = _graph_type()()
-    paths.add_nodes_from(graph)
-    paths.add_edges_from(
-        (a, b, {"cost": cost})
-        for a, b, cost in graph.edges(data="cost")
-        if tree.has_edge(a, b) or (a in part and part[a] == part.get(b) and not (a in linux or b in linux))
-    )
-    return paths
-
-
-def _next_hops(
-    paths: nx.Graph, sources: Iterable[str], destinations: list[str]
-) -> dict[tuple[str, str], str]:
-    """Return the next hops along the shortest paths from every source to every destination.
-
-    If several paths have the same cost, the next hop whose name sorts first is chosen.
-    """
-    hops: dict[tuple[str, str], str] = {}
-    import networkx as nx
-
-    for destination in destinations:
-        predecessors, _ = nx.dijkstra_predecessor_and_distance(paths, destination, weight="cost")
-        pending = [name for name in sorted(sources) if name in predecessors and name != destination]
-        while pending:
-            switch = pending.pop()
-            if switch == destination or (switch, destination) in hops:
-                continue
-            hops[switch, destination] = min(predecessors[switch])
-            pending.append(hops[switch, destination])
-    return hops
+    tree = prune(spanning_forest(graph), set(links.attached.get(network, {}).values()))
+    return has_transit_linux_bridges(tree, graph)

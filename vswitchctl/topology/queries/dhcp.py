@@ -6,13 +6,13 @@ Every host derives the same data from the topology, so the hosts do not need to 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_interface
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.dhcp import ClientDhcp, Dhcp
 from vswitchctl.model.document.lease_time import DEFAULT_LEASE_TIME
-from vswitchctl.model.topology import EndpointNode, Network, Topology, split_end
+from vswitchctl.model.topology import EndpointNode, Interface, Network, Topology, split_end
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_addresses
 from vswitchctl.topology.queries.routing import AnyAddress, AnyNetwork, routed_subnets, router_of
@@ -69,15 +69,27 @@ def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
     by_network: dict[str, list[Reservation]] = {
         name: [] for name, network in topology.networks.items() if network.dhcp is not None
     }
-    name_owners: dict[str, dict[str, str]] = {name: {} for name in by_network}
     for end, interface in topology.endpoints().items() if by_network else ():
         if interface.network in by_network:
-            node = split_end(end)[0]
-            name = host_name(node)
-            name = name if name_owners[interface.network].setdefault(name, node) == node else ""
-            mac, addresses = topology.endpoint_mac(end), tuple(ip_interface(text).ip for text in interface.ip)
-            by_network[interface.network].append(Reservation(end, name, mac, addresses, interface.dhcp))
-    return {name: tuple(entries) for name, entries in by_network.items()}
+            by_network[interface.network].append(
+                build_reservation(end, interface, topology.endpoint_mac(end))
+            )
+    return {name: with_unique_names(entries) for name, entries in by_network.items()}
+
+
+def build_reservation(end: str, interface: Interface, mac: str) -> Reservation:
+    """Return the reservation of an interface, without checking whether its host name is free."""
+    addresses = tuple(ip_interface(text).ip for text in interface.ip)
+    return Reservation(end, host_name(split_end(end)[0]), mac, addresses, interface.dhcp)
+
+
+def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]:
+    """Return the reservations of one network. If nodes have the same host name, the first node keeps it."""
+    name_owners, unique = dict[str, str](), []
+    for entry in entries:
+        node = split_end(entry.end)[0]
+        unique.append(entry if name_owners.setdefault(entry.name, node) == node else entry._replace(name=""))
+    return tuple(unique)
 
 
 def dhcp_settings(topology: Topology) -> Iterator[tuple[tuple[str, ...], str, ClientDhcp]]:
