@@ -19,6 +19,7 @@ from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.topology_validation import known
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
+from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
@@ -84,7 +85,25 @@ class DocumentParser:
 
 def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topology:
     stored_topology = stored(topology.name)
-    return topology if stored_topology is None else reuse_unchanged_objects(topology, stored_topology)
+    if stored_topology is None:
+        return topology
+    reused = reuse_unchanged_objects(topology, stored_topology)
+    # Return the same object if it already shares everything, so that an apply finds the results of its plan.
+    is_shared = reused is not stored_topology and all(
+        section is getattr(topology, name)
+        or (
+            section is not getattr(stored_topology, name)
+            and _has_same_entries(section, getattr(topology, name))
+        )
+        for name, section in vars(reused).items()
+    )
+    return topology if is_shared else reused
+
+
+def _has_same_entries(section: Any, other: Any) -> bool:
+    if isinstance(section, dict):
+        return same(tuple(section.values()), tuple(other.values()))
+    return same(section, other)
 
 
 class FileParser:
@@ -164,9 +183,10 @@ The name is stored with every object of the topology, so its length is limited t
 """
 
 
-async def _read_document(
+async def read_document(
     request: Request, waiting: WaitingDep, host: HostDep, file: FileName = "topology"
 ) -> TopologyDocument:
+    """Parse the topology in the body of a request, which is either JSON or the text of a YAML file."""
     body = await request.body()
 
     def stored(name: str) -> Topology | None:
@@ -190,4 +210,4 @@ def _parse_json_request(body: bytes, stored: TopologyLookup) -> TopologyDocument
         ) from error
 
 
-DocumentDep = Annotated[TopologyDocument, Depends(_read_document)]
+DocumentDep = Annotated[TopologyDocument, Depends(read_document)]

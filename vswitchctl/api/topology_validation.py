@@ -80,7 +80,10 @@ def check_on_host(host: Host, document: TopologyDocument) -> Stored | None:
     name = document.topology.name
     stored = known(host, name)
     # Let a rollback restore old values, even if newer validation rules would reject them.
-    check(document, stored, partial(_past_versions, host, name) if document.exact else tuple)
+    if document.exact:
+        check(document, stored, partial(_past_versions, host, name))
+    else:
+        _check_cached(document, stored)
     return stored
 
 
@@ -154,6 +157,9 @@ def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[F
         entity_errors(topology, "acls", policy_subject(topology, former).acls, place)
     )
 
+
+_check_cached: Final = Latest(check)
+"""Skips all checks, including the flow limits, if the same document has just passed them."""
 
 _find_errors_cached: Final = Latest(_find_errors)
 """Validates a topology and caches the last result.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
-from hashlib import sha256
 from itertools import chain
 from typing import Final
 
@@ -26,10 +25,10 @@ from vswitchctl.topology.checks import (
     vms,
 )
 from vswitchctl.topology.checks import names as check_names
+from vswitchctl.topology.checks.changed_layout import ChangedLayoutCheck
 from vswitchctl.topology.checks.feature_hooks import Check, CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document, Finding, sort_findings
-from vswitchctl.topology.layout_and_policy import LayoutSplitter
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
@@ -181,7 +180,17 @@ def all_checks() -> CheckHooks:
     )
 
 
-def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator[Issue]:
+def check_layout(subject: Subject) -> Iterator[Issue]:
+    """Run all checks that do not read ACLs or groups."""
+    return chain.from_iterable(check(subject) for check in all_checks().layout)
+
+
+check_changed_layout: Final = ChangedLayoutCheck(check_layout)
+
+
+def issues(
+    topology: Topology, broken: frozenset[str] = frozenset(), layout: Check = check_layout
+) -> Iterator[Issue]:
     """Run all checks on a topology and yield their errors and warnings.
 
     `broken` names the malformed objects that were dropped from the topology, such as 'nodes/web1'.
@@ -191,7 +200,7 @@ def issues(topology: Topology, broken: frozenset[str] = frozenset()) -> Iterator
     except NoAddressLeft as error:
         yield _build_no_address_issue(error)
     checks = all_checks()
-    yield from _found((*checks.layout, *checks.tightened, *checks.policy), Subject(topology, broken))
+    yield from _found((layout, *checks.tightened, *checks.policy), Subject(topology, broken))
 
 
 def _found(checks: Iterable[Check], subject: Subject) -> Iterator[Issue]:
@@ -236,61 +245,31 @@ def validate(
     return sort_findings(finding_at(issue, place(issue.path)) for issue in issues(topology, broken))
 
 
-class _CachingValidator:
-    """A topology validator with a cache, because `plan` and `apply` validate a topology repeatedly.
-
-    If only groups or ACLs change, only they are checked again.
+def validate_submitted(
+    topology: Topology, place: Callable[[Path], Place] = lambda _: Place("topology")
+) -> tuple[Finding, ...]:
+    """Return the errors and warnings of a topology, and reuse the results for its unchanged parts.
 
     Invalid values that older releases accepted cause only a warning here. `new_value_errors` stops users from
     adding more such values.
     """
-
-    def __init__(self) -> None:
-        self._halves = LayoutSplitter()
-        self._contents = Latest(_hash_content), Latest(_hash_content)
-        self._last: tuple[tuple[bytes, bytes], tuple[Issue, ...]] = (b"", b""), ()
-        self._cached_layout_issues: tuple[bytes, tuple[Issue, ...]] = b"", ()
-
-    def __call__(
-        self, topology: Topology, place: Callable[[Path], Place] = lambda _: Place("topology")
-    ) -> tuple[Finding, ...]:
-        """Return the errors and warnings of a topology.
-
-        If the topology has the same content as in the previous call, the cached result is used.
-        """
-        layout, policy = (
-            digest(half) for digest, half in zip(self._contents, self._halves(topology), strict=True)
-        )
-        last = self._last
-        if last[0] != (layout, policy):
-            self._last = last = (layout, policy), tuple(self._found(topology, layout))
-        return sort_findings(finding_at(issue, place(issue.path)) for issue in last[1])
-
-    def _found(self, topology: Topology, layout: bytes) -> Iterator[Issue]:
-        try:
-            complete = with_chosen_addresses(topology)
-        except NoAddressLeft:
-            yield from issues(topology)
-            return
-        subject = Subject(complete)
-        # Add the automatic IP addresses to the cache key, because an ACL edit can change them.
-        if complete is not topology:
-            layout = _hash_content(self._halves.layout(complete))
-        cached = self._cached_layout_issues
-        if cached[0] != layout:
-            self._cached_layout_issues = cached = (
-                layout,
-                tuple(_found((*all_checks().layout, _tightened_warnings), subject)),
-            )
-        yield from cached[1]
-        yield from _found(all_checks().policy, subject)
+    return sort_findings(finding_at(issue, place(issue.path)) for issue in _submitted_issues(topology))
 
 
-def _hash_content(half: Topology) -> bytes:
-    return sha256(half.model_dump_json(exclude_unset=True).encode()).digest()
+def _find_submitted_issues(topology: Topology) -> tuple[Issue, ...]:
+    try:
+        subject = Subject(with_chosen_addresses(topology))
+    except NoAddressLeft:
+        return tuple(issues(topology))
+    return *_submitted_layout_issues(subject), *_found(all_checks().policy, subject)
 
 
-validate_submitted: Final = _CachingValidator()
+_submitted_issues: Final = Latest(_find_submitted_issues, lambda topology: vars(topology).values())
+
+_submitted_layout_issues: Final = Latest(
+    lambda subject: tuple(_found((check_changed_layout, _tightened_warnings), subject)),
+    lambda subject: (getattr(subject.topology, name) for name in LAYOUT_FIELDS),
+)
 
 
 def validate_policy(subject: Subject, place: Callable[[Path], Place]) -> tuple[Finding, ...]:

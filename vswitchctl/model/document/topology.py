@@ -222,7 +222,8 @@ class Topology(Entity):
         return {
             f"{name}:{interface_name}": interface
             for name, node in self.nodes.items()
-            if isinstance(node, EndpointNode)
+            # Compare the type directly first, because a failing `isinstance` check is slow.
+            if type(node) is Vm or isinstance(node, EndpointNode)
             for interface_name, interface in node.interfaces.items()
         }
 
@@ -239,8 +240,14 @@ class Topology(Entity):
 
         The names are in the order of the topology file.
         """
-        uplinks = [name for name, node in self.nodes.items() if isinstance(node, Uplink)]
-        return tuple(end for end in (*self.endpoints(), *uplinks) if self._metered(end))
+        uplinks = [name for name, node in self.nodes.items() if type(node) is Uplink]
+        limited_networks = {name for name, network in self.networks.items() if network.storm}
+        candidates = [
+            end
+            for end, interface in self.endpoints().items()
+            if interface.qos or interface.storm or interface.network in limited_networks
+        ]
+        return tuple(end for end in (*candidates, *uplinks) if self._metered(end))
 
     def _metered(self, end: str) -> bool:
         interface = self.interface(end)

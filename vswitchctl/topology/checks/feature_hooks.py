@@ -39,7 +39,11 @@ class CheckHooks(Hooks):
     module: ClassVar[str] = "checks"
 
     layout: tuple[Check, ...] = ()
-    """Checks that do not read ACLs or ACL groups. They are skipped if only ACLs or groups change."""
+    """Checks that do not read ACLs or ACL groups. They are skipped if only ACLs or groups change.
+
+    After a change to VMs or namespaces, the checks first receive only the affected endpoints. If a new check
+    compares or counts endpoints, make sure that `affected_part.py` selects all endpoints that it needs.
+    """
 
     policy: tuple[Check, ...] = ()
     """Validation checks that read ACLs or ACL groups.

@@ -1,7 +1,8 @@
-"""Reloads an edited YAML topology file quickly, by parsing only the changed ACLs or groups.
+"""Reloads an edited YAML topology file quickly, by parsing as little of the file as possible.
 
-Any other edit causes a full load. An error or warning also causes a full load, so that the user always sees
-the same messages.
+If only ACLs or only groups were edited, only the edited entries are parsed. After any other edit,
+`unchanged_endpoints.py` skips the unchanged VMs and namespaces. An error causes a full load, so that the user
+always sees the same messages.
 """
 
 from __future__ import annotations
@@ -11,13 +12,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.topology.addresses.automatic import with_chosen_addresses
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.formats.yaml_source import read_yaml
 from vswitchctl.topology.load import load_text
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, place_of, place_of_source
 from vswitchctl.topology.loading.model_validation import check_shape
+from vswitchctl.topology.loading.unchanged_endpoints import reload_changed_part
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS
-from vswitchctl.topology.validate import entity_sources, validate_submitted
+from vswitchctl.topology.validate import check_changed_layout, entity_sources, validate_submitted
 
 _TOP_LEVEL_KEY: Final = re.compile(r"^[^\s#-]", re.MULTILINE)
 """Matches the start of a line that contains a top-level YAML key."""
@@ -69,8 +72,8 @@ class _Entries(NamedTuple):
 def read_again(text: str, name: str, last: ReadFile | None) -> Document:
     """Load a topology from YAML text, reusing the previous result as far as possible.
 
-    The result equals the result of `load_text`. `last` is the previously loaded file, and is ignored if it
-    has a different name.
+    The result equals the result of `load_text`. `last` is the previously loaded file, which may have another
+    name.
     """
     is_same_file = last is not None and last.name == name
     if last is not None and is_same_file and last.text == text:
@@ -80,7 +83,14 @@ def read_again(text: str, name: str, last: ReadFile | None) -> Document:
         if last is not None and is_same_file and not last.document.findings
         else None
     )
-    return edited or load_text(text, "yaml", name)
+    if edited is None and last is not None:
+        edited = reload_changed_part(text, name, last.text, last.document)
+    if edited is not None:
+        return edited
+    document = load_text(text, "yaml", name)
+    if document.topology is not None and not document.findings:
+        check_changed_layout.accept(with_chosen_addresses(document.topology))
+    return document
 
 
 def _reload_edited_entries(text: str, last: ReadFile) -> Document | None:

@@ -1,0 +1,164 @@
+"""Find the part of a topology that the layout checks must examine after VMs or namespaces have changed.
+
+An unchanged endpoint can be left out if it has only ordinary settings, if nothing refers to it, and if it
+shares no name and no address with a changed endpoint. `docs/design/dry-run.md` lists the rules.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from functools import cache
+from itertools import accumulate
+from typing import Any, Final, NamedTuple
+
+from pydantic import BaseModel
+
+from vswitchctl.model.document.used_keys import endpoint_references
+from vswitchctl.model.topology import Bridge, Link, Namespace, Node, Topology, Vm
+from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, is_equal_in_order
+from vswitchctl.topology.queries.dhcp import host_name
+
+ORDINARY_KEYS: Final = frozenset(
+    (
+        *("kind", "description", "tenant", "host", "domain", "interfaces", "movable", "standalone"),
+        *("network", "ip", "chosen", "mac", "acls", "qos", "port_security", "portgroup", "ends"),
+    )
+)
+"""An endpoint that sets any other key is checked after every change. A new key is therefore safe."""
+
+
+class _Endpoint(NamedTuple):
+    """A VM or a namespace with its links.
+
+    - `identifiers` contains the names and addresses that the endpoint has or refers to.
+    - `attachments` contains a pair (network, bridge) for each linked interface.
+    """
+
+    node: Namespace | Vm
+    links: list[Link]
+    identifiers: frozenset[str]
+    attachments: tuple[tuple[str, str], ...]
+    is_ordinary: bool
+
+
+class EndpointIndex:
+    """The endpoints of a topology, and the names of the endpoints that differ from the previous version."""
+
+    def __init__(self, topology: Topology, previous: EndpointIndex | None = None) -> None:
+        self.topology = topology
+        nodes, infrastructure = dict[str, Namespace | Vm](), dict[str, Node]()
+        for name, node in topology.nodes.items():
+            if type(node) is Vm or isinstance(node, Namespace):
+                nodes[name] = node
+            else:
+                infrastructure[name] = node
+        links = defaultdict[str, list[Link]](list)
+        self.link_owners: list[str] = []
+        for link in topology.links:
+            first, second = link.ends
+            end = first if second in infrastructure else second if first in infrastructure else ""
+            name = end.partition(":")[0]
+            links[name if name in nodes else ""].append(link)
+            self.link_owners.append(name)
+        sections = [getattr(topology, name) for name in LAYOUT_FIELDS if name not in ("nodes", "links")]
+        self._context: list[Any] = [infrastructure, links[""], *sections]
+        self.has_same_context: bool = previous is not None and all(
+            map(is_equal_in_order, self._context, previous._context)
+        )
+        """True if the previous version differs only in its endpoints and their links."""
+        old = previous.endpoints if previous is not None and self.has_same_context else {}
+        self.endpoints: dict[str, _Endpoint] = {}
+        self.changed: set[str] = old.keys() - nodes.keys()
+        for name, node in nodes.items():
+            endpoint = old.get(name)
+            if (
+                endpoint is None
+                or endpoint.links != links[name]
+                or not is_equal_in_order(node, endpoint.node)
+            ):
+                endpoint = _describe_endpoint(topology, name, node, links[name])
+                self.changed.add(name)
+            elif endpoint.node is not node:
+                # Keep the newer objects, because the next version will probably share them.
+                endpoint = endpoint._replace(node=node, links=links[name])
+            self.endpoints[name] = endpoint
+        self.representatives: Mapping[tuple[str, str], str] = {
+            pair: name for name, endpoint in self.endpoints.items() for pair in endpoint.attachments
+        }
+
+
+def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collection[str]) -> Topology | None:
+    """Return the new topology without the unaffected endpoints, or None if everything must be checked.
+
+    The old topology must be free of errors. The nodes in `required` are always included.
+    """
+    topology = new.topology
+    # Guaranteed rates are added up over all endpoints.
+    if not new.has_same_context or any(profile.min_rate for profile in topology.qos.values()):
+        return None
+    changed = [
+        index.endpoints[name] for index in (old, new) for name in new.changed if name in index.endpoints
+    ]
+    identifiers = set(_list_references(topology))
+    for endpoint in (*changed, *(new.endpoints[name] for name in required if name in new.endpoints)):
+        identifiers |= endpoint.identifiers
+    unaffected = {
+        name
+        for name, endpoint in new.endpoints.items()
+        if endpoint.is_ordinary and identifiers.isdisjoint(endpoint.identifiers)
+    }
+    # Paths and MTUs depend on the set of bridges at which each network has endpoints.
+    if old.representatives.keys() != new.representatives.keys() or not all(
+        endpoint.is_ordinary for endpoint in changed
+    ):
+        unaffected.difference_update(new.representatives.values())
+    if not unaffected:
+        return None
+    # Keep the links to unknown nodes, because the checks must report these links.
+    links = tuple(
+        link for link, owner in zip(topology.links, new.link_owners, strict=True) if owner not in unaffected
+    )
+    nodes = {name: node for name, node in topology.nodes.items() if name not in unaffected}
+    return topology.model_copy(update={"nodes": nodes, "links": links})
+
+
+def _describe_endpoint(topology: Topology, name: str, node: Namespace | Vm, links: list[Link]) -> _Endpoint:
+    identifiers = {name, host_name(name), node.domain if isinstance(node, Vm) else name}
+    identifiers.update(end.partition(":")[0] for _, end in endpoint_references(node))
+    peers = {end: peer for link in links for end, peer in link.ways}
+    attachments = []
+    for interface_name, interface in node.interfaces.items():
+        end = f"{name}:{interface_name}"
+        identifiers.add(topology.endpoint_mac(end))
+        identifiers.update(address.partition("/")[0] for address in interface.ip)
+        identifiers.update(pair.mac for pair in interface.allowed if pair.mac)
+        if end in peers:
+            attachments.append((interface.network, peers[end]))
+    is_ordinary = (
+        len(attachments) == len(links) == len(node.interfaces)
+        and all(type(topology.nodes.get(peer)) is Bridge for _, peer in attachments)
+        and all(map(_has_only_ordinary_keys, (node, *node.interfaces.values(), *links)))
+    )
+    return _Endpoint(node, links, frozenset(identifiers), tuple(attachments), is_ordinary)
+
+
+def _has_only_ordinary_keys(entity: BaseModel) -> bool:
+    return _other_defaults(type(entity)).items() <= vars(entity).items()
+
+
+@cache
+def _other_defaults(model: type[BaseModel]) -> dict[str, Any]:
+    return {name: key.default for name, key in model.model_fields.items() if name not in ORDINARY_KEYS}
+
+
+def _list_references(topology: Topology) -> Iterator[str]:
+    """Yield every name and address by which a router or an expectation may refer to an endpoint."""
+    texts = [end for group in topology.expect.reachable for end in group] if topology.expect else []
+    for router in topology.routers.values():
+        yield from (route.via for route in router.routes)
+        texts += router.floating.values()
+        texts += (target for forward in router.forwards for target in forward.to)
+    for text in texts:
+        # A reference has the form NODE:INTERFACE:PORT or NETWORK/DOMAIN:MAC, and a domain may contain colons.
+        yield from accumulate(text.split("/", 1)[-1].split(":"), "{}:{}".format)

@@ -1,0 +1,64 @@
+"""Run the layout checks on only the part of a topology that differs from the last valid topology."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.checks.affected_part import EndpointIndex, find_affected_part
+from vswitchctl.topology.checks.feature_hooks import Check
+from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.document import MAX_FINDINGS
+from vswitchctl.topology.object_reuse import shares_layout
+
+
+class _ValidLayout(NamedTuple):
+    endpoints: EndpointIndex
+    warnings: tuple[Issue, ...]
+
+
+class ChangedLayoutCheck:
+    """Wraps the layout checks, and yields the same issues with less work. Any thread may call the wrapper.
+
+    If the affected part has other issues than the last valid topology, the whole topology is checked. Every
+    message therefore comes from a complete check.
+    """
+
+    def __init__(self, check: Check) -> None:
+        self._check = check
+        self._last: _ValidLayout | None = None
+
+    def accept(self, topology: Topology) -> None:
+        """Record that a complete check of the topology has found no errors and no warnings."""
+        self._last = _ValidLayout(EndpointIndex(topology, self._last and self._last.endpoints), ())
+
+    def __call__(self, subject: Subject) -> Iterator[Issue]:
+        last = self._last
+        if last is not None and shares_layout(subject.topology, last.endpoints.topology):
+            yield from last.warnings
+            return
+        endpoints = EndpointIndex(subject.topology, last and last.endpoints)
+        if last is not None and self._has_same_issues(last, endpoints):
+            self._last = last._replace(endpoints=endpoints)
+            yield from last.warnings
+            return
+        remaining = self._check(subject)
+        issues = tuple(islice(remaining, MAX_FINDINGS))
+        if len(issues) < MAX_FINDINGS and all(issue.severity == "warning" for issue in issues):
+            self._last = _ValidLayout(endpoints, issues)
+        yield from issues
+        yield from remaining
+
+    def _has_same_issues(self, last: _ValidLayout, new: EndpointIndex) -> bool:
+        before, after = last.endpoints.topology, new.topology
+        is_unchanged = new.has_same_context and not new.changed
+        if is_unchanged and list(before.nodes) == list(after.nodes) and before.links == after.links:
+            return True
+        paths = [issue.path for issue in last.warnings]
+        # A warning about a whole network lists its endpoints, and a link is identified by its position.
+        if any(path[:1] == ("links",) or (path[:1] != ("nodes",) and len(path) <= 2) for path in paths):
+            return False
+        part = find_affected_part(last.endpoints, new, {str(path[1]) for path in paths if path[0] == "nodes"})
+        return part is not None and tuple(islice(self._check(Subject(part)), len(paths) + 1)) == last.warnings
