@@ -4,19 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
-from functools import partial
 
 from fastapi import Request
 from pydantic import BaseModel
 
 from vswitchctl.api.dependencies import caller_of
-from vswitchctl.api.fan_out import Peers, is_of_one, outcome, parsed, peers_of, question_of
+from vswitchctl.api.fan_out import Peers, is_of_one, peers_of
+from vswitchctl.api.peer_plans import ChangeRequest, PeerPlans
 from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain
 from vswitchctl.errors import InvalidTopology, NotFound, RetryableError, VswitchctlError
-from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
-
-JSON_HEADERS = {"content-type": "application/json"}
 
 
 def planned(
@@ -25,11 +22,12 @@ def planned(
     *,
     own: Callable[[], PlanView],
     body: BaseModel | None = None,
+    change: ChangeRequest | None = None,
 ) -> PlanView:
     """Ask every affected host what a topology update would change, and merge the replies.
 
     `hosts` must include the hosts of both the old and the new topology. Unreachable hosts cause only a
-    warning.
+    warning. A host receives the original request with `body` only if the host cannot use `change`.
     """
     peers = peers_of(request)
     # If the caller is another daemon, omit the topology diff, which the caller computes itself.
@@ -37,16 +35,10 @@ def planned(
         return _with_database_id(own(), peers).model_copy(update={"declared": None})
     if is_of_one(request) or not peers.host or not hosts - {peers.host}:
         return _with_database_id(own(), peers)
-    original = question_of(request)
-    # Do not send default values, because older daemons reject fields that they do not know.
-    # `exclude_unset` would omit nothing, because every field of a stored topology is set.
-    content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
-    question = PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
-    replies = peers.ask_all(question, hosts - {peers.host})
+    replies = PeerPlans(request, hosts - {peers.host}, body, change)
     local_plan = _with_database_id(own(), peers).located(peers.host)
     peer_plans = {
-        host: _plan_from_reply(host, outcome(partial(parsed, reply, PlanView)), local_plan)
-        for host, reply in replies.items()
+        host: _plan_from_reply(host, reply, local_plan) for host, reply in replies.results().items()
     }
     stored_hosts = peers.known()
     split = describe_split_brain(

@@ -218,15 +218,20 @@ def taken_zones(intent: Intent, but: str, home: str) -> set[tuple[str, int]]:
 
 
 def claims(
-    topology: Topology, zones: Mapping[str, int] | None = None, vnis: Mapping[str, int] | None = None
+    topology: Topology,
+    zones: Mapping[str, int] | None = None,
+    vnis: Mapping[str, int] | None = None,
+    *,
+    with_vms: bool = True,
 ) -> Iterable[ResourceClaim]:
     """Yield all resources that a topology reserves for its exclusive use.
 
     Examples are devices ('dev:NAME'), conntrack zones ('zone:N') and tunnel UDP ports ('vxlan:PORT').
+    The NICs of VMs are left out if `with_vms` is false.
     """
     places = placement(topology)
     for name, node in topology.nodes.items():
-        if isinstance(node, Spanning):
+        if not with_vms if type(node) is Vm else isinstance(node, Spanning):
             continue
         for resource in _node_resources(name, node):
             yield ResourceClaim(places.get(name, HOME), resource, f"nodes/{name}")
@@ -235,7 +240,7 @@ def claims(
             # Reserve a remote bridge's name on the host that controls it, to prevent name clashes there.
             yield ResourceClaim(switch.manager, f"dev:{bridge}", f"nodes/{bridge}")
             yield ResourceClaim(place, f"openflow:{session}", f"nodes/{bridge}")
-    for end, place in _zone_users(topology):
+    for end, place in _zone_users(topology) if zones else ():
         if zones and end in zones:
             entity = end if end.startswith("routers/") else f"interfaces/{end}"
             yield ResourceClaim(place, f"zone:{zones[end]}", entity)

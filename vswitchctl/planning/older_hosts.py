@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vswitchctl.errors import Conflict
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.releases import Release, parse_version
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.model.state.hosts import StoredHost
@@ -16,6 +17,8 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.similar_names import list_some
 
 ReadHosts = Callable[[], Mapping[str, StoredHost]]
+
+_required_by_topology = Latest(required_releases)
 
 
 def hosts_before(
@@ -36,7 +39,7 @@ def refuse_new_keys(
 
     If the topology lists no hosts, only its default host (`home`) is checked.
     """
-    if releases := required_releases(topology):
+    if releases := _required_by_topology(topology):
         _require_releases(releases, topology.hosts or (home,), read_hosts(), before)
 
 

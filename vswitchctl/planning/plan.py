@@ -13,7 +13,6 @@ from vswitchctl.diagnostics.inventory.declared import find
 from vswitchctl.diagnostics.verification.assumptions import external_bridges
 from vswitchctl.diagnostics.verification.impact import with_impact
 from vswitchctl.feature import load_hooks
-from vswitchctl.intent.allocation import allocate_rules
 from vswitchctl.memo import Latest, same
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.document.placement import local_part
@@ -21,7 +20,7 @@ from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import DesiredState, Facts, ObservedNetlink, ObservedOvs, TunnelEnds
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.topology import EndpointNode, Topology, split_end
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.pipeline.app import App
@@ -30,18 +29,21 @@ from vswitchctl.planning.declared.addresses import renumbered_members
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.feature_hooks import HostCheck, HostPlan, PlanHooks
 from vswitchctl.planning.host_changes import build_host_plan
-from vswitchctl.planning.older_hosts import refuse_new_keys
-from vswitchctl.planning.predicted_allocation import CandidateNumbers
+from vswitchctl.planning.proposal import Proposal, ProposedChange, apply_proposed_change
+from vswitchctl.planning.proposer import Proposer, with_members_and_moves
 from vswitchctl.planning.refuse import (
     refuse_bypassed,
     refuse_conflicts,
     refuse_duplicate_nics,
-    refuse_in_cluster,
     refuse_ingress_qdisc_loss,
-    refuse_invalid,
     topology_warnings,
+    validation_warnings,
 )
-from vswitchctl.planning.refuse_uplinks import refuse_used_uplinks, unreachable_address_warnings
+from vswitchctl.planning.refuse_uplinks import (
+    list_kernel_uplinks,
+    refuse_used_uplinks,
+    unreachable_address_warnings,
+)
 from vswitchctl.planning.remote import RemotePlanner
 from vswitchctl.planning.vm_mtus import mtu_warnings
 from vswitchctl.planning.vm_protection import (
@@ -51,13 +53,9 @@ from vswitchctl.planning.vm_protection import (
 )
 from vswitchctl.reconcile.flow_dry_run import check_flows_supported
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.addresses.automatic import changed_addresses, with_chosen_addresses
+from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.layout_and_policy import LayoutSplitter
-from vswitchctl.topology.members import addresses, with_members
-from vswitchctl.topology.object_reuse import reuse_unchanged_objects
-from vswitchctl.topology.queries.current_hosts import apply_migrations
-from vswitchctl.topology.single_node import build_node_change
-from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalone_nodes
+from vswitchctl.topology.single_node import build_node_change, reduce_to_endpoints
 from vswitchctl.topology.validate import all_checks
 
 P = ParamSpec("P")
@@ -86,15 +84,13 @@ class _LiveReadTracker:
         return noted
 
 
-def _with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
-    """Copy the runtime information about VMs from the stored topology to the proposed topology.
-
-    This information says which VMs have migrated, and which VMs have joined a network through their libvirt
-    XML.
-    """
-    return (
-        candidate if known is None else apply_migrations(with_members(candidate, known.members), known.moves)
-    )
+def _renumbered(proposal: Proposal) -> Stored:
+    """Return the candidate with new IP addresses for the joined VMs whose subnet changes."""
+    stored = proposal.stored
+    members = renumbered_members(stored, proposal.declared.topology) if stored is not None else ()
+    if stored is None or members is stored.members:
+        return proposal.candidate
+    return with_members_and_moves(proposal.declared, replace(stored, members=members))
 
 
 class Planner:
@@ -119,23 +115,18 @@ class Planner:
         # Import the validation checks now, so that the first request does not have to wait for them.
         all_checks()
         self._remote = RemotePlanner(loop, apps)
-        self._current_splitter, self._declared_splitter, self._numbers = (
-            LayoutSplitter(),
-            LayoutSplitter(),
-            CandidateNumbers(),
-        )
+        self._current_splitter, self._declared_splitter = LayoutSplitter(), LayoutSplitter()
         self._accepted: tuple[object, ...] = ()
-        self._refuse_invalid = Latest(refuse_invalid)
+        self._propose = Proposer(loop.host, hosts)
+        self._local_parts = Latest(local_part)
 
     def check(self, document: TopologyDocument) -> None:
         """Raise InvalidTopology if the document is invalid, or Conflict if this host cannot implement it."""
         intent = self._read()
-        candidate = self._candidate(document, intent)
+        proposal = self._propose(document, intent)
         with self._loop.paused():
-            self._desired(
-                candidate, self._local_part(document.topology, candidate), intent, self._read_host()
-            )
-        self._remote.plan(candidate, intent, flows=False)
+            self._desired(proposal.candidate, self._written_part(proposal), intent, self._read_host())
+        self._remote.plan(proposal.candidate, intent, flows=False)
 
     def check_node(self, topology: str, name: str, document: NodeDocument) -> None:
         """Raise Conflict if this host cannot accept a new or changed node.
@@ -167,15 +158,39 @@ class Planner:
         the effects on traffic and on the switch.
         """
         intent = self._read()
-        stored = intent.get(document.topology.name)
-        without_members = self._without_members(document, intent)
-        candidate = _with_members_and_moves(without_members, stored)
-        # VMs that joined through their libvirt XML may need new IP addresses if a subnet changes.
-        members = renumbered_members(stored, without_members.topology) if stored is not None else ()
-        renumbered = candidate
-        if stored is not None and members is not stored.members:
-            renumbered = _with_members_and_moves(without_members, replace(stored, members=members))
-        declared = self._local_part(document.topology, candidate)
+        proposal = self._propose(document, intent)
+        stored, candidate, renumbered = proposal.stored, proposal.candidate, _renumbered(proposal)
+        view = self._plan_host(proposal, renumbered, intent, flows=flows, impact=impact)
+        return view.model_copy(
+            update={
+                "warnings": (*validation_warnings(candidate.topology), *view.warnings),
+                "addresses": changed_addresses(candidate.declared, stored.declared if stored else None),
+                "kept": proposal.kept,
+                "declared": declared_plan(stored, renumbered, impact=impact),
+            }
+        )
+
+    def propose(self, document: TopologyDocument) -> Proposal:
+        """Validate a document, and allocate its addresses and numbers. Raises InvalidTopology or Conflict."""
+        return self._propose(document, self._read())
+
+    def plan_change(self, change: ProposedChange, *, flows: bool = False, impact: bool = False) -> PlanView:
+        """Return this host's part of the plan for a change that another host has validated.
+
+        Raises Outdated if this host has another version of the topology than the sender.
+        """
+        intent = self._read()
+        declared = apply_proposed_change(change, intent, self._loop.host)
+        stored = intent[change.name]
+        proposal = Proposal(stored, declared, with_members_and_moves(declared, stored), change.kept)
+        view = self._plan_host(proposal, _renumbered(proposal), intent, flows=flows, impact=impact)
+        return view.model_copy(update={"warnings": (*change.warnings, *view.warnings)})
+
+    def _plan_host(
+        self, proposal: Proposal, renumbered: Stored, intent: Intent, *, flows: bool, impact: bool
+    ) -> PlanView:
+        """Compare a proposal with this host and its remote switches. The comparison also finds drift."""
+        stored, candidate, declared = proposal.stored, proposal.candidate, self._written_part(proposal)
         with self._loop.paused():
             host = self._read_host()
             desired = self._desired(candidate, declared, intent, host)
@@ -184,69 +199,30 @@ class Planner:
                 view = with_impact(intent, renumbered, view, desired)
         view = view.beside(*self._remote.plan(candidate, intent, flows=flows, impact=impact))
         feature_warnings = [
-            text for hooks in self._features for text in hooks.change_warnings(document.topology, stored)
+            text
+            for hooks in self._features
+            for text in hooks.change_warnings(proposal.declared.topology, stored)
         ]
         lost = disconnected_vm_warnings(stored, renumbered.topology, renumbered.refused)
         vm_warnings = *vm_protection_warnings(declared, host.facts.vms), *lost
         vm_warnings += tuple(mtu_warnings(stored, renumbered, self._domains(), host.netlink.owned.taps))
-        warnings = (*view.warnings, *feature_warnings, *vm_warnings)
-        former = stored.declared if stored is not None else None
-        chosen = changed_addresses(candidate.declared, former)
-        retained_nodes = () if document.exact else standalone_nodes(document.topology, former)
-        difference = declared_plan(stored, renumbered, impact=impact)
-        return view.model_copy(
-            update={"warnings": warnings, "addresses": chosen, "kept": retained_nodes, "declared": difference}
-        )
+        return view.model_copy(update={"warnings": (*view.warnings, *feature_warnings, *vm_warnings)})
 
     def _local_part(self, topology: Topology, candidate: Stored) -> Topology:
-        return local_part(topology, self._loop.host, candidate.home)
+        return self._local_parts(topology, self._loop.host, candidate.home)
+
+    def _written_part(self, proposal: Proposal) -> Topology:
+        """Return the nodes and links that the document itself places on this host."""
+        local, kept = self._local_part(proposal.declared.topology, proposal.declared), set(proposal.kept)
+        if not kept:
+            return local
+        endpoints = {name for name, node in local.nodes.items() if isinstance(node, EndpointNode)}
+        return reduce_to_endpoints(local, endpoints - kept)
 
     def _read_host(self) -> _HostSnapshot:
         ovs = self._loop.ovs.read()
         netlink = self._loop.preview.read_netlink(ovs)
         return _HostSnapshot(ovs, netlink, self._loop.preview.facts(ovs, netlink))
-
-    def _candidate(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """Validate a proposed topology, and return it in the form in which it would be stored.
-
-        Migrated VMs are placed on their current hosts. Raises InvalidTopology. Raises Conflict if a host's
-        vswitchctl release is too old for the topology.
-        """
-        return _with_members_and_moves(
-            self._without_members(document, intent), intent.get(document.topology.name)
-        )
-
-    def _without_members(self, document: TopologyDocument, intent: Intent) -> Stored:
-        """Validate a proposed topology and allocate its addresses and IDs, without storing it.
-
-        The result does not include VM migrations, or VMs that the topology file does not declare.
-        """
-        topology = document.topology
-        self._refuse_invalid(topology, None if document.exact else intent.get(topology.name))
-        refuse_in_cluster(topology, intent.get(topology.name), self._hosts)
-        stored = intent.get(topology.name) or Stored(topology, 0, {}, home=self._loop.host)
-        before = stored.declared if topology.name in intent else None
-        refuse_new_keys(topology, stored.home or self._loop.host, self._hosts, before)
-        topology = topology if document.exact else with_standalone_nodes(topology, stored.declared)
-        addressed = with_chosen_addresses(topology, stored.declared, addresses(stored.members))
-        # Share unchanged objects with the stored topology, so that later comparisons are fast.
-        topology = topology if addressed is topology else reuse_unchanged_objects(addressed, stored.declared)
-        home = stored.home or self._loop.host
-        tags, zones, meters, vnis = self._numbers(
-            self._declared_splitter.layout(topology), stored, home, intent
-        )
-        return Stored(
-            topology,
-            stored.generation,
-            tags,
-            document.sources,
-            zones,
-            meters,
-            vnis,
-            home,
-            failed=stored.failed,
-            places=allocate_rules(topology, intent.get(topology.name)),
-        )
 
     def _desired(
         self, candidate: Stored, declared: Topology, intent: Intent, host: _HostSnapshot
@@ -355,9 +331,10 @@ class Planner:
         local_topology = self._local_part(candidate.topology, candidate)
         refuse_bypassed(local_topology, facts.vms)
         refuse_duplicate_nics(local_topology, intent, facts.vms)
-        ends, uplinks = compile_tunnel_ends_and_uplinks(candidate.topology, facts, candidate.home)
-        is_port = ends is not None and ends.device and ends.udp_ports
-        underlay = (self._loop.host, ends.device) if ends is not None and is_port else None
+        uplinks, underlay = (
+            list_kernel_uplinks(local_topology, facts),
+            self._new_underlay(candidate, ovs, facts),
+        )
         devices = self._loop.netlink
         refuse_ingress_qdisc_loss(local_topology, ovs, live_reads.read(devices.ingress_filtered), underlay)
         refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
@@ -373,6 +350,14 @@ class Planner:
             hooks.refuse_on_host(check)
         if not live_reads.was_read:
             self._accepted = examined
+
+    def _new_underlay(self, candidate: Stored, ovs: ObservedOvs, facts: Facts) -> tuple[str, str] | None:
+        """Return (host, device) if this host's underlay device would become a port of a bridge."""
+        settings = candidate.topology.hosts.get(self._loop.host)
+        if settings is None or not settings.underlay or settings.underlay in ovs.names:
+            return None
+        ends, _ = compile_tunnel_ends_and_uplinks(candidate.topology, facts, candidate.home)
+        return (self._loop.host, ends.device) if ends is not None and ends.udp_ports else None
 
     def _read_max_meter_id(self, ovs: ObservedOvs, now: _LiveReadTracker, kind: str) -> int | None:
         """Return the highest meter ID that a datapath type supports, or None if it is not known yet.

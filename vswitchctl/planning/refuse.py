@@ -17,7 +17,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs, Owner
 from vswitchctl.model.topology import Bridge, LinuxBridge, Topology, Uplink, Vm, split_end
 from vswitchctl.planning.feature_hooks import PlanHooks, ReadHosts
-from vswitchctl.topology.graph.mtu import find_mtu_problems
+from vswitchctl.topology.graph.mtu import find_mtu_problems, network_mtus
 from vswitchctl.topology.object_reuse import shares_layout
 from vswitchctl.topology.short_forms.host_bridges import DEFAULT_PREFIX
 from vswitchctl.topology.validate import validate_edit, validate_submitted
@@ -66,7 +66,8 @@ def refuse_conflicts(
     problems, conflicts = list[str](), defaultdict[str, list[str]](list)
     any_use = taken | underlay_users
     wanted = [
-        *((claimed, any_use) for claimed in claims(topology)),
+        # The NIC of a VM can conflict only with another topology.
+        *((claimed, any_use) for claimed in claims(topology, with_vms=bool(taken))),
         *((claimed, taken) for claimed in underlay_claims(topology)),
     ]
     for (place, claim, entity), users in wanted:
@@ -200,14 +201,19 @@ def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) 
     return name in names and names[name] is None and name not in ovs.owned.bridges
 
 
+def validation_warnings(topology: Topology) -> tuple[str, ...]:
+    """Return the warnings about a topology's declarations, which are the same on all hosts."""
+    return tuple(str(finding) for finding in validate_submitted(topology) if finding.severity == "warning")
+
+
 def topology_warnings(
     topology: Topology, here: Topology, netlink: ObservedNetlink, facts: Facts
 ) -> tuple[str, ...]:
-    """Return the warnings about a topology's declarations, missing uplinks, MTUs and checksum offload.
+    """Return the warnings about this host's missing uplinks, MTUs and checksum offload.
 
     `here` is the part of the topology that is on this host.
     """
-    warnings = [str(finding) for finding in validate_submitted(topology) if finding.severity == "warning"]
+    warnings = []
     for name, node in here.nodes.items():
         missing = set(node.interfaces) - netlink.devices.keys() if type(node) is Uplink else ()
         for device in sorted(missing):
@@ -215,7 +221,9 @@ def topology_warnings(
                 f"nodes/{name}: device '{device}' does not exist yet, so the uplink's port stays "
                 "pending until the device appears"
             )
-    mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu)
+    largest_mtu = max((vif.mtu for vif in facts.vms.vifs.values()), default=0)
+    may_exceed = largest_mtu and any(mtu < largest_mtu for mtu in network_mtus(topology).values())
+    mtu_problems = find_mtu_problems(topology, lambda key: facts.vms.vif(key).mtu) if may_exceed else ()
     warnings += [f"{entity}: {lost}; {remedy}" for entity, lost, remedy in mtu_problems]
     return (*warnings, *_checksum_warnings(here, facts))
 

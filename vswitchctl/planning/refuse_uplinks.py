@@ -10,18 +10,32 @@ from vswitchctl.compiler.used_uplinks import (
     find_uplink_conflict,
     unattached_devices,
 )
+from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.diagnostics.doctor.addresses import find_unreachable_addresses
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.resources import ObservedNetlink, ObservedOvs
-from vswitchctl.model.topology import Topology
+from vswitchctl.model.state.resources import Facts, ObservedNetlink, ObservedOvs
+from vswitchctl.model.topology import Bridge, Topology, Uplink
 
 ReadDeviceUses = Callable[[Collection[str]], Mapping[str, DeviceUse]]
 """A function that returns the host's configuration, such as IP addresses, for each given device.
 
 Devices that do not exist are omitted.
 """
+
+
+def list_kernel_uplinks(here: Topology, facts: Facts) -> tuple[KernelUplink, ...]:
+    """Return the NICs that this host's part of a topology attaches to bridges on the kernel datapath."""
+    return tuple(
+        KernelUplink(end, uplink, peer, device)
+        for link in here.links
+        for end, peer in link.ways
+        if type(uplink := here.nodes.get(end)) is Uplink
+        and type(bridge := here.nodes.get(peer)) is Bridge
+        and datapath_type(bridge, facts) == "system"
+        for device in uplink.interfaces
+    )
 
 
 def refuse_used_uplinks(

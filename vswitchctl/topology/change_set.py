@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections import ChainMap, Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any, Final, cast, get_args
 
-from pydantic import TypeAdapter
+from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
+from vswitchctl.errors import UserError
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.node_change import links_at
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.state.intent import PolicyChange, Stored
@@ -26,6 +28,17 @@ SECTIONS: Final = tuple(
 
 SETTINGS: Final = tuple(name for name in Topology.model_fields if name not in (*SECTIONS, "name"))
 """The top-level topology keys that hold one value instead of a collection, such as `description`."""
+
+
+class _ChangeSetData(BaseModel):
+    """The structure of a change set in JSON."""
+
+    model_config = ConfigDict(extra="forbid", defer_build=True)
+
+    entities: dict[str, dict[str, Any]]
+    sources: dict[str, str]
+    order: dict[str, tuple[str, ...]]
+    settings: dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +85,10 @@ class ChangeSet:
         return tuple(entity for entity in self.entities.get(section, {}).values() if entity is not None)
 
     def applied(self, topology: Topology) -> Topology:
-        """Return a copy of the topology with the changes applied. Unchanged objects are shared."""
+        """Return a copy of the topology with the changes applied. Unchanged objects are shared.
+
+        Raise UserError if the new order of a section does not list exactly the entries of that section.
+        """
         update = dict(self.settings)
         for section in self.sections:
             entities = dict(named_entities(topology, section))
@@ -82,6 +98,8 @@ class ChangeSet:
                 else:
                     entities[name] = entity
             if section in self.order:
+                if len(self.order[section]) != len(entities) or entities.keys() != set(self.order[section]):
+                    raise _malformed_error(f"the order of '{section}' does not list each entry once")
                 entities = {name: entities[name] for name in self.order[section]}
             update[section] = tuple(entities.values()) if section == "links" else entities
         return topology.model_copy(update=update)
@@ -110,8 +128,8 @@ class ChangeSet:
         }
 
     @classmethod
-    def from_data(cls, data: Mapping[str, Any]) -> ChangeSet:
-        """Create a change set from its JSON data.
+    def from_data(cls, data: object) -> ChangeSet:
+        """Create a change set from its JSON data, or raise UserError if the data is malformed.
 
         This method does not check that applying the change set results in a valid topology.
         """
@@ -121,8 +139,20 @@ class ChangeSet:
                 key: _adapter(key).validate_python(value, context=STORED) for key, value in values.items()
             }
 
-        order = {section: tuple(names) for section, names in data["order"].items()}
-        return cls(load(data["entities"]), dict(data["sources"]), order, load(data["settings"]))
+        try:
+            parts = _ChangeSetData.model_validate(data)
+            unknown = {*parts.entities, *parts.order}.difference(SECTIONS) | parts.settings.keys() - SETTINGS
+            if unknown:
+                raise _malformed_error(f"the key {min(unknown)[:60]!r} is unknown or misplaced")
+            return cls(load(parts.entities), parts.sources, parts.order, load(parts.settings))
+        except ValidationError as error:
+            detail = error.errors()[0]
+            location = ".".join(map(str, detail["loc"]))
+            raise _malformed_error(f"{detail['msg']} (at {location[:200]!r})") from error
+
+
+def _malformed_error(reason: str) -> UserError:
+    return UserError(f"the change set is malformed: {reason}", "send the complete topology instead")
 
 
 @cache
@@ -132,7 +162,8 @@ def _adapter(key: str) -> TypeAdapter[Any]:
     if key in SETTINGS:
         return TypeAdapter(annotation)
     entity: Any = Link if key == "links" else get_args(annotation)[1]
-    return TypeAdapter(dict[str, entity | None])
+    name: Any = str if key == "links" else get_args(annotation)[0]
+    return TypeAdapter(dict[name, entity | None])
 
 
 def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
@@ -142,6 +173,10 @@ def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
     """
     if section != "links":
         return cast("Mapping[str, Any]", getattr(topology, section))
+    return _named_links(topology)
+
+
+def _name_links(topology: Topology) -> Mapping[str, Link]:
     links, parallel = dict[str, Link](), Counter[str]()
     for link in topology.links:
         name = _first_link_name(link)
@@ -152,13 +187,22 @@ def named_entities(topology: Topology, section: str) -> Mapping[str, Any]:
     return links
 
 
+_named_links: Final = Latest(_name_links, lambda topology: (topology.links,))
+
+
 def _first_link_name(link: Link) -> str:
     return f"{link_name(link)} 0"
 
 
 def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str, str]) -> ChangeSet:
     """Return the change set that turns the stored topology into `topology`."""
-    before, entities, order = stored.declared, {}, {}
+    change = topology_change_set(stored.declared, topology)
+    return replace(change, sources=source_changes(sources, stored.sources))
+
+
+def topology_change_set(before: Topology, topology: Topology) -> ChangeSet:
+    """Return the change set that turns `before` into `topology`, without any 'file:line' locations."""
+    entities, order = {}, {}
     for section in SECTIONS:
         if getattr(topology, section) is getattr(before, section):
             continue
@@ -174,7 +218,7 @@ def document_change_set(stored: Stored, topology: Topology, sources: Mapping[str
     settings = {
         key: getattr(topology, key) for key in SETTINGS if getattr(topology, key) != getattr(before, key)
     }
-    return ChangeSet(entities, source_changes(sources, stored.sources), order, settings)
+    return ChangeSet(entities, {}, order, settings)
 
 
 def policy_change_set(topology: Topology, policy: PolicyChange) -> ChangeSet:

@@ -14,6 +14,7 @@ from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.peer_plans import ChangeRequest
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.policy import SourceText
@@ -102,4 +103,6 @@ def plan_delete(request: Request, topology: str, name: str, host: HostDep) -> Pl
 def _plan(request: Request, host: Host, topology: str, name: str, document: NodeDocument | None) -> PlanView:
     stored = host.inventory.stored(topology)
     topology_document = planned_document(stored, name, document)
-    return planned(request, stored.hosts, own=partial(host.planner.plan, topology_document), body=document)
+    plan_locally = partial(host.planner.plan, topology_document)
+    change = ChangeRequest(lambda: host.planner.propose(topology_document))
+    return planned(request, stored.hosts, own=plan_locally, body=document, change=change)

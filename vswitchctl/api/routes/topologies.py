@@ -14,6 +14,7 @@ from vswitchctl.api.dependencies import HostDep, InventoryDep
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.http.conditional import ETAG_RESPONSES, IfNoneMatch, represented
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.peer_plans import ChangeRequest, PlanBodyDep
 from vswitchctl.api.plan_all_hosts import planned
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_parsing import TOPOLOGY_REQUEST_BODY, DocumentDep
@@ -26,6 +27,7 @@ from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDetail
+from vswitchctl.planning.proposal import ProposedChange
 
 router = noun_router("topologies", "/topologies")
 
@@ -67,7 +69,7 @@ def validate(draft: Draft) -> ValidationView:
 @router.post(":plan", operation_id="plan_topology", openapi_extra=TOPOLOGY_REQUEST_BODY)
 @access(Role.VIEWER)
 def plan(
-    request: Request, document: DocumentDep, host: HostDep, flows: bool = False, impact: bool = False
+    request: Request, document: PlanBodyDep, host: HostDep, flows: bool = False, impact: bool = False
 ) -> PlanView:
     """Return the changes that applying this document would make on all hosts of the topology.
 
@@ -75,10 +77,14 @@ def plan(
     that endpoints gain and lose, the connections that would end, and the number of flows that the switch
     needs.
     """
+    if isinstance(document, ProposedChange):
+        plan_change = partial(host.planner.plan_change, document, flows=flows, impact=impact)
+        return planned(request, frozenset(), own=plan_change)
     stored = check_on_host(host, document)
     plan_locally = partial(host.planner.plan, document, flows=flows, impact=impact)
     hosts = {*document.topology.hosts, *(stored.hosts if stored is not None else ())}
-    view = planned(request, hosts, own=plan_locally, body=document)
+    change = ChangeRequest(lambda: host.planner.propose(document), flows, impact)
+    view = planned(request, hosts, own=plan_locally, body=document, change=change)
     findings = tuple(map(str, getattr(request.state, "warnings", ())))
     return view.model_copy(update={"findings": findings}) if findings else view
 

@@ -1,0 +1,132 @@
+"""Exchange plan requests with other daemons, which receive the change instead of the document if possible."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Annotated, Final
+
+from fastapi import Depends, Request
+from pydantic import BaseModel, ValidationError
+
+from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, in_thread
+from vswitchctl.api.fan_out import outcome, parsed, peers_of, question_of
+from vswitchctl.api.topology_parsing import FileName, read_document
+from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
+from vswitchctl.model.document.releases import parse_version
+from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.views.plan import PlanView
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.planning.proposal import FIRST_RELEASE, Proposal, ProposedChange, encode_proposal
+from vswitchctl.planning.refuse import validation_warnings
+
+JSON_HEADERS: Final = {"content-type": "application/json"}
+
+CHANGE_HEADER: Final = "vswitchctl-validated-change"
+"""This header marks a plan request whose body is a `ProposedChange`.
+
+A client's request with `?host=NAME` arrives with the certificate of the forwarding host. The proxy must
+therefore never forward this header, or the client could skip validation.
+"""
+
+PeerPlan = list[PlanView] | VswitchctlError
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeRequest:
+    """The options of a plan, and the function that calculates the change for the other hosts."""
+
+    propose: Callable[[], Proposal]
+    flows: bool = False
+    impact: bool = False
+
+
+class PeerPlans:
+    """Requests the plans of other hosts. The constructor starts the requests."""
+
+    def __init__(
+        self, request: Request, hosts: Collection[str], body: BaseModel | None, change: ChangeRequest | None
+    ) -> None:
+        self._request, self._body, self._peers = request, body, peers_of(request)
+        self._sources: Mapping[str, str] = {}
+        self._change_replies = {} if change is None else self._send_change(hosts, change)
+        self._document_replies = self._send_document(set(hosts) - self._change_replies.keys())
+
+    def results(self) -> dict[str, PeerPlan]:
+        """Wait for all hosts, and return the plan or the error of each host."""
+        plans, refusing_hosts = dict[str, PeerPlan](), set[str]()
+        local_host = self._peers.known().get(self._peers.host)
+        for host, plan in _collect(self._change_replies).items():
+            if isinstance(plan, RetryableError):
+                plans[host] = plan
+            elif isinstance(plan, list) and local_host and plan[0].database == local_host.database:
+                plans[host] = [self._with_sources(plan[0])]
+            else:
+                # The host has another generation or another database, or the host refuses the topology.
+                # A refusal can name lines of the file only if the host has the document.
+                refusing_hosts.add(host)
+        plans |= _collect({**self._document_replies, **self._send_document(refusing_hosts)})
+        return dict(sorted(plans.items()))
+
+    def _send_change(self, hosts: Collection[str], change: ChangeRequest) -> Mapping[str, Future[Reply]]:
+        capable_hosts = {
+            name
+            for name, host in self._peers.known().items()
+            if name in hosts and parse_version(host.version) >= FIRST_RELEASE
+        }
+        if not capable_hosts:
+            return {}
+        proposal = change.propose()
+        warnings = validation_warnings(proposal.candidate.topology)
+        body = encode_proposal(proposal, warnings, with_sources=change.flows)
+        if body is None:
+            return {}
+        self._sources = {} if change.flows else proposal.candidate.sources
+        query = ("flows", str(change.flows).lower()), ("impact", str(change.impact).lower())
+        headers, content = {**JSON_HEADERS, CHANGE_HEADER: "1"}, body.model_dump_json().encode()
+        question = PeerRequest(f"{PREFIX}/topologies:plan", query, "POST", headers, content)
+        return self._peers.ask_all(question, capable_hosts)
+
+    def _send_document(self, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
+        return self._peers.ask_all(self._document_request, hosts) if hosts else {}
+
+    @cached_property
+    def _document_request(self) -> PeerRequest:
+        original = question_of(self._request)
+        # Do not send default values, because older daemons reject fields that they do not know.
+        # `exclude_unset` would omit nothing, because every field of a stored topology is set.
+        content = b"" if self._body is None else self._body.model_dump_json(exclude_defaults=True).encode()
+        return PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
+
+    def _with_sources(self, plan: PlanView) -> PlanView:
+        """Add the 'file:line' locations, which are not sent because one new line changes most of them."""
+        if not self._sources:
+            return plan
+        changes = tuple(
+            change.model_copy(update={"source": self._sources.get(change.entity)}) for change in plan.changes
+        )
+        return plan.model_copy(update={"changes": changes})
+
+
+def _collect(replies: Mapping[str, Future[Reply]]) -> dict[str, PeerPlan]:
+    return {host: outcome(partial(parsed, reply, PlanView)) for host, reply in replies.items()}
+
+
+async def _read_plan_body(
+    request: Request, waiting: WaitingDep, host: HostDep, file: FileName = "topology"
+) -> TopologyDocument | ProposedChange:
+    if CHANGE_HEADER not in request.headers:
+        return await read_document(request, waiting, host, file)
+    remedy = "send the complete topology instead"
+    if not caller_of(request).host:
+        raise Forbidden("only the daemon of another host may request the plan of a change set", remedy)
+    try:
+        return await in_thread(waiting, partial(ProposedChange.model_validate_json, await request.body()))
+    except ValidationError as error:
+        raise UserError(f"the proposed change is malformed: {error.errors()[0]['msg']}", remedy) from error
+
+
+PlanBodyDep = Annotated[TopologyDocument | ProposedChange, Depends(_read_plan_body)]

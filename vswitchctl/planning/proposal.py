@@ -1,0 +1,124 @@
+"""Describe a validated topology change, and encode the change for the other hosts of the topology."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from hashlib import sha256
+from typing import Any, Final
+
+from pydantic import BaseModel, ConfigDict
+
+from vswitchctl.errors import Outdated
+from vswitchctl.intent.allocation import allocate_rules
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.topology import Topology
+from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, topology_change_set
+
+FIRST_RELEASE: Final = (0, 6, 0)
+"""A daemon that is older than this release needs the complete document for a plan."""
+
+NumberChanges = dict[str, int | None]
+"""The allocated numbers that differ from the stored numbers. A released number has the value None."""
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """A valid topology that is not stored yet, with its addresses and its allocated numbers."""
+
+    stored: Stored | None
+    """This is the stored version from which the proposal was calculated."""
+    declared: Stored
+    """This is the topology in the form in which it would be stored."""
+    candidate: Stored
+    """This topology also contains the migrations, and the VMs that joined through their libvirt XML."""
+    kept: tuple[str, ...]
+    """These nodes stay in the topology although the document does not contain them."""
+
+
+class ProposedChange(BaseModel):
+    """The body of a plan request between two daemons. The sender has validated the resulting topology.
+
+    - `outline` is a hash of the names in the stored topology to which the change applies.
+    - `sources` contains all 'file:line' locations if the plan lists single flows, and is otherwise empty.
+    - `warnings` contains the warnings of the sender's validation.
+    """
+
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    name: str
+    generation: int
+    outline: str
+    change_set: dict[str, Any]
+    tags: NumberChanges
+    zones: NumberChanges
+    meters: NumberChanges
+    vnis: NumberChanges
+    kept: tuple[str, ...]
+    sources: dict[str, str]
+    warnings: tuple[str, ...]
+
+
+def encode_proposal(
+    proposal: Proposal, warnings: tuple[str, ...], *, with_sources: bool
+) -> ProposedChange | None:
+    """Return the difference between a proposal and its stored version, or None if the topology is new."""
+    old, new = proposal.stored, proposal.declared
+    if old is None:
+        return None
+    return ProposedChange(
+        name=new.topology.name,
+        generation=old.generation,
+        outline=_hash_outline(old.declared),
+        change_set=topology_change_set(old.declared, new.topology).to_data(),
+        tags=_diff_numbers(old.tags, new.tags),
+        zones=_diff_numbers(old.zones, new.zones),
+        meters=_diff_numbers(old.meters, new.meters),
+        vnis=_diff_numbers(old.vnis, new.vnis),
+        kept=proposal.kept,
+        sources=dict(new.sources) if with_sources else {},
+        warnings=warnings,
+    )
+
+
+def apply_proposed_change(change: ProposedChange, intent: Intent, host: str) -> Stored:
+    """Return the topology that another host proposes, in the form in which it would be stored.
+
+    Raise Outdated if this host has another version of the topology, and UserError if the change is malformed.
+    """
+    old = intent.get(change.name)
+    if old is None or old.generation != change.generation or _hash_outline(old.declared) != change.outline:
+        raise Outdated(
+            f"host '{host}' does not have the version of topology '{change.name}' that the change applies to",
+            "send the complete topology instead",
+        )
+    change_set = ChangeSet.from_data(change.change_set)
+    topology = old.declared if change_set == ChangeSet() else change_set.applied(old.declared)
+    return Stored(
+        topology,
+        old.generation,
+        _patch_numbers(old.tags, change.tags),
+        change.sources,
+        _patch_numbers(old.zones, change.zones),
+        _patch_numbers(old.meters, change.meters),
+        _patch_numbers(old.vnis, change.vnis),
+        old.home or host,
+        failed=old.failed,
+        places=allocate_rules(topology, old),
+    )
+
+
+def _hash_outline(topology: Topology) -> str:
+    """Hash the names of all entities. A migration or a reordered file changes them within one generation."""
+    sections = ("\n".join(named_entities(topology, section)) for section in SECTIONS)
+    return sha256("\0".join(sections).encode()).hexdigest()
+
+
+def _diff_numbers(old: Mapping[str, int], new: Mapping[str, int]) -> NumberChanges:
+    return {name: new.get(name) for name, _ in sorted(old.items() ^ new.items())}
+
+
+def _patch_numbers(old: Mapping[str, int], changes: NumberChanges) -> Mapping[str, int]:
+    if not changes:
+        return old
+    return {name: number for name, number in {**old, **changes}.items() if number is not None}
