@@ -9,6 +9,7 @@ Endpoints can neither receive nor forge probes.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Final
 
 from openflow_apps.lan.loop_probe import LOOPBACK
@@ -75,9 +76,15 @@ def probe_flows(mark: int, port: int, responder: VlanResponder) -> Iterator[Flow
 
 def request(port: int, vid: int | None, station: int, peer_station: int, token: bytes) -> PacketOut:
     """Return a VLAN probe that leaves through `port`. The reply will contain the same `token`."""
+    frame, actions = _build_request(port, vid, station, peer_station)
+    return PacketOut((frame + token).ljust(64, b"\0"), actions)
+
+
+@lru_cache(maxsize=512)
+def _build_request(port: int, vid: int | None, station: int, peer_station: int) -> tuple[bytes, bytes]:
+    """Return a probe without its token, and the probe's actions. Each health check sends the same probes."""
     source, destination = (PROBER | station).to_bytes(6), (RESPONDER | peer_station).to_bytes(6)
-    frame = frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD + token, vid)
-    return PacketOut(frame.ljust(64, b"\0"), encoded(output(port)))
+    return frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid), encoded(output(port))
 
 
 def local_probe(token: bytes) -> PacketOut:

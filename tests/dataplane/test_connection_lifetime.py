@@ -13,6 +13,7 @@ from tests.support.daemon.stack import until
 from vswitchctl.drivers.conntrack.select import Leaving, TransferredConnections, find_missing_connections
 from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.openflow import OpenFlowDriver
+from vswitchctl.drivers.ovsdb import zone_timeouts
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.ovsdb.zone_timeouts import set_zone_timeouts
 from vswitchctl.drivers.processes.unixctl import Unixctl
@@ -110,6 +111,21 @@ def test_the_driver_keeps_one_connection_while_zones_need_the_policy(switch) -> 
 
         driver.set_zone_timeouts({})
         until(lambda: not any(thread.is_alive() for thread in replica_threads), "the connection is closed")
+
+
+def test_a_zone_that_another_program_adds_during_the_write_stays(switch, monkeypatch) -> None:
+    switch.set_timeouts(1)
+    plan = zone_timeouts._plan_transactions
+
+    def plan_and_interfere(*arguments):
+        transactions = plan(*arguments)
+        switch.ovs.vsctl("add-zone-tp", "netdev", "zone=2", "udp_multiple=7")
+        return transactions
+
+    monkeypatch.setattr(zone_timeouts, "_plan_transactions", plan_and_interfere)
+    set_zone_timeouts(switch.remote, {"netdev": {1, 2, 3}})
+    assert "Zone:2, Timeout Policies: udp_multiple=7" in switch.ovs.vsctl("list-zone-tp", "netdev")
+    until(lambda: switch.zones_with_long_timeout() == [1, 3], "the other zones have the policy")
 
 
 def test_the_policy_of_another_program_stays(switch) -> None:

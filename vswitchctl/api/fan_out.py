@@ -55,6 +55,9 @@ class Peers(Protocol):
         Raise Unreachable if the list of hosts cannot be read from the cluster database.
         """
 
+    def registered(self) -> Mapping[str, StoredHost]:
+        """Return all hosts like `known`, but without the generations that other hosts have applied."""
+
     def ask_all(
         self, question: PeerRequest, hosts: Collection[str] | None = None
     ) -> Mapping[str, Future[Reply]]:
@@ -83,6 +86,9 @@ class Alone:
     host = ""
 
     def known(self) -> Mapping[str, StoredHost]:
+        return {}
+
+    def registered(self) -> Mapping[str, StoredHost]:
         return {}
 
     def ask_all(

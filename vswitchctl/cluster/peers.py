@@ -10,6 +10,8 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache
+from importlib import import_module
 from tempfile import SpooledTemporaryFile
 from typing import IO, cast
 from urllib.parse import parse_qs, urlsplit
@@ -131,26 +133,42 @@ class Peers:
         # Ignore certificate errors for now. They are raised again when a request is sent.
         with suppress(UserError):
             self._http()
+        import_module("httpcore")  # httpx would import this module when it creates the first pool.
 
     def known(self) -> Mapping[str, StoredHost]:
         """Return all hosts in the database by name, including the local host. Raises Unreachable."""
         return self._hosts()
+
+    def registered(self) -> Mapping[str, StoredHost]:
+        """Return all hosts without loading the whole database. Raises Unreachable.
+
+        The result lacks the generations that other hosts have applied.
+        """
+        return self._addressed()
 
     def ask_all(self, question: PeerRequest, hosts: Collection[str] | None = None) -> Replies:
         """Send the same request to several hosts in parallel, by default to all remote hosts.
 
         Raises Unreachable if the host names cannot be read from the database.
         """
-        recipients = self._addressed().keys() - {self.host} if hosts is None else hosts
-        return {host: self._threads.submit(self.ask, host, question) for host in sorted(recipients)}
+        read_hosts = cache(self._addressed)  # All requests share one reading of the addresses.
+        recipients = read_hosts().keys() - {self.host} if hosts is None else hosts
+        return {
+            host: self._threads.submit(self._ask, host, question, read_hosts) for host in sorted(recipients)
+        }
 
     def ask(self, host: str, question: PeerRequest) -> Reply:
         """Request a list, such as a list of flows, from a remote host and read the whole reply.
 
         Raises Unreachable, or the error that the remote daemon reports.
         """
+        return self._ask(host, question, self._addressed)
+
+    def _ask(
+        self, host: str, question: PeerRequest, read_hosts: Callable[[], Mapping[str, StoredHost]]
+    ) -> Reply:
         deadline = time.monotonic() + LIST_TIMEOUT + question.seconds
-        response = self.open(host, question)
+        response = self._open(host, self._address(host, read_hosts()), question)
         try:
             if response.is_error:
                 response.read()
@@ -175,7 +193,9 @@ class Peers:
 
         Raises NotFound or Unreachable.
         """
-        address = self._address(host)
+        return self._open(host, self._address(host, self._addressed()), question)
+
+    def _open(self, host: str, address: str, question: PeerRequest) -> httpx.Response:
         headers = {"accept": NDJSON_TYPE, "accept-encoding": "gzip", **question.headers}
         if question.tenant:
             headers[TENANT_HEADER] = question.tenant
@@ -201,8 +221,7 @@ class Peers:
         """Cancel the requests that have not started, and let the running requests finish."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    def _address(self, host: str) -> str:
-        hosts = self._addressed()
+    def _address(self, host: str, hosts: Mapping[str, StoredHost]) -> str:
         if host not in hosts:
             raise NotFound(
                 f"unknown host '{host}'",
@@ -241,14 +260,13 @@ class Transport(httpx.BaseTransport):
 
     Small requests use TCP_USER_TIMEOUT to detect a dead host quickly. Large requests do not, because they can
     stall while a healthy host is busy.
+
+    Each host has its own pools, because a pool examines all its connections for every request.
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:
-        limits = httpx.Limits(keepalive_expiry=IDLE_TIMEOUT)
-        self._watched, self._patient = (
-            httpx.HTTPTransport(context, trust_env=False, limits=limits, socket_options=options)
-            for options in (WATCHED, KEEPALIVE_OPTIONS)
-        )
+        self._context = context
+        self._pools: dict[tuple[bytes, bool], httpx.HTTPTransport] = {}
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send an HTTP request. Raise httpx.TransportError if the connection fails.
@@ -256,11 +274,18 @@ class Transport(httpx.BaseTransport):
         Small and large requests use separate connection pools.
         """
         is_small = int(request.headers.get("content-length", 0)) <= MAX_SMALL_BODY_BYTES
-        return (self._watched if is_small else self._patient).handle_request(request)
+        key = request.url.netloc, is_small
+        pool = self._pools.get(key) or self._pools.setdefault(key, self._create_pool(is_small))
+        return pool.handle_request(request)
+
+    def _create_pool(self, is_small: bool) -> httpx.HTTPTransport:
+        limits = httpx.Limits(keepalive_expiry=IDLE_TIMEOUT)
+        options = WATCHED if is_small else KEEPALIVE_OPTIONS
+        return httpx.HTTPTransport(self._context, trust_env=False, limits=limits, socket_options=options)
 
     def close(self) -> None:
-        self._watched.close()
-        self._patient.close()
+        for pool in list(self._pools.values()):
+            pool.close()
 
 
 def _unreachable_error(host: str, address: str, error: httpx.TransportError) -> Unreachable:

@@ -25,6 +25,12 @@ IDLE_TIMEOUT = 300.0
 LOAD_TIMEOUT = scaled(120.0)
 """The timeout in seconds for loading the whole database, which takes a minute with 1,000 hosts."""
 
+REPLICATION_TIMEOUT = scaled(40.0)
+"""A stored change must reach this host's own replica within this many seconds.
+
+The server sends the change to all hosts, so this replica may get it long after the write was confirmed. The
+command line waits 60 seconds for the reply to a write.
+"""
 
 READ_METHODS = frozenset({"read", "migrations"})
 """The names of the methods that return only this host's data if the full database is unavailable."""
@@ -81,6 +87,7 @@ class FullReplica:
             self._own.wait_until(
                 lambda replicated: replicated is not None and replicated.generation >= stored.generation,
                 stored.topology.name,
+                REPLICATION_TIMEOUT,
             )
         return stored
 
@@ -93,7 +100,9 @@ class FullReplica:
             database.delete(name, expected_generation=expected_generation, unconfirmed=unconfirmed)
         generation = before.generation if before is not None else 0
         self._own.wait_until(
-            lambda replicated: replicated is None or replicated.generation != generation, name
+            lambda replicated: replicated is None or replicated.generation != generation,
+            name,
+            REPLICATION_TIMEOUT,
         )
 
     def hosts(self) -> Mapping[str, StoredHost]:

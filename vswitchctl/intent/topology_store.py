@@ -40,17 +40,19 @@ class TopologyStore(IntentClient):
         with self._reading():
             return {name: stored.topology for name, stored in self._replica.documents().items()}
 
-    def wait_until(self, reached: Callable[[Stored | None], bool], topology: str) -> None:
+    def wait_until(
+        self, reached: Callable[[Stored | None], bool], topology: str, timeout: float | None = None
+    ) -> None:
         """Wait until the predicate `reached` is true for the local copy of a topology.
 
-        Raises Unreachable after a timeout.
+        Raises Unreachable after `timeout` seconds. The default is the timeout of the connection.
         """
         connection = self._connection
         with self._reading():
             if not connection.updated.wait_for(
-                lambda: reached(self._replica.stored(topology)), connection.timeout
+                lambda: reached(self._replica.stored(topology)), timeout or connection.timeout
             ):
-                raise connection.unreachable(" (the requested change is already stored)")
+                raise connection.unreachable("The requested change is already stored", timeout)
 
     def write(
         self,

@@ -23,7 +23,7 @@ from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import links_of, split_end
+from vswitchctl.model.topology import EndpointNode, Interface
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.reconcile.announcer import (
     Frames,
@@ -138,15 +138,12 @@ class ArrivedVms:
         self, guest: Guest, stored: Stored, learned_macs: Mapping[str, list[int]]
     ) -> Iterator[Frames]:
         topology = stored.topology
-        links = {
-            endpoint: link
-            for endpoint, _, link in links_of(topology, guest.node)
-            if topology.interface(endpoint) is not None
-        }
+        interfaces = _vm_interfaces(guest, stored)
+        links = {end: link for link in topology.links for end in link.ends if end in interfaces}
         last_pass = self.loop.snapshot().last_pass
         for bridge, endpoint, port in link_ports(guest.topology, links.values(), last_pass):
             if endpoint in links:
-                tag = stored.tags[topology.endpoints()[endpoint].network]
+                tag = stored.tags[interfaces[endpoint].network]
                 macs = (mac_number(topology.endpoint_mac(endpoint)), *learned_macs.get(endpoint, ()))
                 yield Frames(bridge, [announcement(mac, tag, port) for mac in macs])
 
@@ -155,5 +152,7 @@ def _key(guest: Guest) -> _Key:
     return guest.topology, guest.node
 
 
-def _vm_interfaces(guest: Guest, stored: Stored) -> Iterator[str]:
-    return (end for end in stored.topology.endpoints() if split_end(end)[0] == guest.node)
+def _vm_interfaces(guest: Guest, stored: Stored) -> dict[str, Interface]:
+    node = stored.topology.nodes.get(guest.node)
+    interfaces = node.interfaces if isinstance(node, EndpointNode) else {}
+    return {f"{guest.node}:{name}": interface for name, interface in interfaces.items()}

@@ -31,7 +31,7 @@ from vswitchctl.model.state.conntrack import Connection
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import split_end
+from vswitchctl.model.topology import EndpointNode, split_end
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import TRANSFERRED_ZONES
 from vswitchctl.time_scale import scaled
@@ -319,5 +319,6 @@ def _has_timed_out(interface: _IncomingInterface) -> bool:
 
 def _zones(stored: Stored | None, node: str) -> Iterator[tuple[str, int]]:
     """Return (interface, conntrack zone) for each interface of a node that has a conntrack zone."""
-    zones = stored.zones.items() if stored is not None else ()
-    return ((end, zone) for end, zone in zones if split_end(end)[0] == node)
+    if stored is not None and isinstance(endpoint := stored.topology.nodes.get(node), EndpointNode):
+        ends = (f"{node}:{name}" for name in endpoint.interfaces)
+        yield from ((end, stored.zones[end]) for end in ends if end in stored.zones)

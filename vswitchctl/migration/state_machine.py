@@ -69,7 +69,7 @@ class Guest:
     @property
     def at(self) -> str:
         """Return the host to which the VM or namespace is currently assigned."""
-        return find_current_host(self.moves, self.home, self.base)
+        return find_current_host(self.moves, self.home, self.base) if self.moves else self.home
 
 
 class DesiredReports(NamedTuple):
@@ -83,6 +83,8 @@ def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
     """Return the records that a host should write to the database to announce its migrations."""
     moves, arrivals = set[Move](), set[Arrival]()
     for guest in guests:
+        if guest.home == host and not guest.moves and not guest.arrivals:
+            continue  # Most VMs have never left their host, and need no report.
         move = _desired_move(host, guest)
         if move is not None:
             moves.add(move)

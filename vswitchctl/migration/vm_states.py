@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Set
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
+from vswitchctl.compiler.cache import Items
 from vswitchctl.memo import Latest
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.document.placement import layout_parts, placement
@@ -24,17 +25,8 @@ _Key = tuple[str, str]
 """Identifies a VM by its topology name and node name."""
 
 
-class _DeclaredVm(NamedTuple):
-    """A VM's original host (`home`), bridge (`base`) and NICs, as defined in the topology file.
-
-    Each NIC is a (domain, MAC address) pair.
-    """
-
-    node: str
-    home: str
-    base: str
-    domain: str
-    nics: tuple[tuple[str, str], ...]
+_DeclaredVm = tuple[str, Vm, str, str]
+"""Describes a VM by its node name, its node, and its host and its bridge in the topology file."""
 
 
 class VmStateReader:
@@ -42,7 +34,8 @@ class VmStateReader:
 
     def __init__(self, host: str) -> None:
         self._host = host
-        self._declared: dict[str, Latest[tuple[_DeclaredVm, ...]]] = {}
+        self._declared: dict[str, Latest[list[_DeclaredVm]]] = {}
+        self._items = Items()
         self._vifs = Latest(_ports_by_nic)
         self._listed: Set[_Key] = frozenset()
 
@@ -78,33 +71,45 @@ class VmStateReader:
             *((move.topology, move.node) for move in moves if self._host in (move.host, move.to)),
             *((arrival.topology, arrival.node) for arrival in arrivals if arrival.host == self._host),
         }
+        items = self._items = Items(self._items.entries)
+        plugged_macs = defaultdict[str, set[str]](set)
+        for (domain, mac), port in vifs.items():
+            if port in ports:
+                plugged_macs[domain].add(mac)
         vms = [
-            Guest(
-                name, node, home, base,
-                state=_state(domains.get(domain), observed.silent),
-                ported=all(vifs.get(nic) in ports for nic in nics),
-                moves=moves_of.get((name, node), ()),
-                arrivals=arrivals_of.get((name, node), ()),
-                domain=domain,
+            items.get(
+                (name, node), _build_guest, name, (node, vm, home, base),
+                _state(domains.get(vm.domain), observed.silent), plugged_macs[vm.domain],
+                moves_of.get((name, node), ()), arrivals_of.get((name, node), ()),
             )
             for name, declared in self._declared.items()
-            for node, home, base, domain, nics in declared(documents[name])
-            if home == self._host or domain in domains or (name, node) in relevant
+            for node, vm, home, base in declared(documents[name])
+            if home == self._host or vm.domain in domains or (name, node) in relevant
         ]  # fmt: skip
         self._listed = {(guest.topology, guest.node) for guest in vms}
         return vms
 
 
-def _declared(topology: Topology) -> tuple[_DeclaredVm, ...]:
+def _declared(topology: Topology) -> list[_DeclaredVm]:
     hosts, switches = placement(topology), find_declared_switches(topology)
-    return tuple(
-        _DeclaredVm(
-            name, hosts.get(name, ""), switches.get(name, ""), node.domain,
-            tuple((node.domain, mac) for mac in node.nics),
-        )
+    return [
+        (name, node, hosts.get(name, ""), switches.get(name, ""))
         for name, node in topology.nodes.items()
-        if isinstance(node, Vm) and node.interfaces
-    )  # fmt: skip
+        if type(node) is Vm and node.interfaces
+    ]
+
+
+def _build_guest(
+    topology: str,
+    declared: _DeclaredVm,
+    state: GuestState,
+    plugged_macs: Set[str],
+    moves: tuple[Move, ...],
+    arrivals: tuple[Arrival, ...],
+) -> Guest:
+    name, vm, home, base = declared
+    has_ports = all(mac in plugged_macs for mac in vm.nics)
+    return Guest(topology, name, home, base, state, has_ports, moves, arrivals, vm.domain)
 
 
 def _ports_by_nic(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], PortKey]:

@@ -173,6 +173,9 @@ class DevicePass:
         self._apply("addresses of the host", netlink.apply, host_ports)
         if underlays or host_ports:
             self._plan()
+
+    def update_services(self) -> None:
+        """Start and update the DHCP and DNS services. Call `add` first, which creates their namespaces."""
         if self._state.services is not None:
             self._state.lock.progress("starting DHCP services", SERVICE_TIMEOUT * len(self.desired.services))
             self._failures |= self._state.services.bring(self.desired.services, moved=bool(self._tried))

@@ -93,6 +93,15 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
     return {entry.cookie: entry.rule for entry in rules_of(changed, stored.places)}
 
 
+def is_switch_over(before: Intent, now: Intent) -> bool:
+    """Check whether a VM or namespace has migrated while no topology was edited."""
+    return (
+        before.keys() == now.keys()
+        and all(before[name].generation == now[name].generation for name in now)
+        and any(before[name].moves != now[name].moves for name in now)
+    )
+
+
 class RemotePasses(RemoteLoops, Protocol):
     """The interface for running the reconcile loops of remote switches and collecting their results."""
 
@@ -355,7 +364,13 @@ class Loop:
         flows = FlowPass(self.openflow, self.replica, self.zones, self._begin, self.lock.progress)
         devices = DevicePass(self.state, flows, self._backoff, self._begin, intent)
         devices.add()
-        flows.correct(devices.desired, devices.ovs.owned.bridges)
+        # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
+        if is_switch_over(self._known, intent):
+            flows.correct(devices.desired, devices.ovs.owned.bridges)
+            devices.update_services()
+        else:
+            devices.update_services()
+            flows.correct(devices.desired, devices.ovs.owned.bridges)
         devices.remove()
         flows.open_zones(self.ovs)
         self._record_intent(intent)

@@ -47,6 +47,9 @@ class Canned:
     host: str = "hv1"
     asked: list[tuple[str, PeerRequest]] = field(default_factory=list)
 
+    def registered(self) -> Mapping[str, StoredHost]:
+        return self.known()
+
     def known(self) -> Mapping[str, StoredHost]:
         return {name: StoredHost(name, "0.1.0", f"{name}:6644", {"l": 3}) for name in (self.host, *self.apps)}
 

@@ -30,7 +30,8 @@ StoredHosts = Mapping[str, StoredHost]
 
 
 def _get_stored_hosts(request: Request) -> StoredHosts:
-    return peers_of(request).known()
+    peers = peers_of(request)
+    return peers.registered() if is_of_one(request) else peers.known()
 
 
 def _query_other_hosts(
@@ -118,7 +119,7 @@ def hosts(
     A host that does not reply is listed with its last known state. The list also includes hosts that a
     topology names but that have never connected.
     """
-    labels = host.inventory.host_labels()
+    labels = host.inventory.host_labels(everywhere=everywhere)
     own = own_views(host, known)
     awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
     views = _mark_split_brain((*own, *others, *awaited))

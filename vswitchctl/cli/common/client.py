@@ -293,16 +293,17 @@ class Client(Transport):
 
         return self.list("/health", HealthView, faults="true")
 
-    def health_if_known(self) -> tuple[HealthView, ...]:
-        """Return the health of all network components, or () if the daemon lacks the health API.
+    def health_if_known(self, kinds: tuple[str, ...] = ()) -> tuple[HealthView, ...]:
+        """Return the health of the network components, or () if the daemon lacks the health API.
 
-        The caller is responsible for warning about unreachable hosts.
+        `kinds` selects some kinds of components. The caller is responsible for warning about unreachable
+        hosts.
         """
         from vswitchctl.model.views.health import HealthView
 
         missing_hosts, self._missing = self._missing, None
         try:
-            return self.list("/health", HealthView)
+            return self.list("/health", HealthView, kind=kinds or None)
         except NotFound:
             return ()
         finally:

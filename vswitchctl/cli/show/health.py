@@ -19,6 +19,9 @@ _PARTS_OF_A_HOST: Final = frozenset({"switch", "libvirt", "uplink", "bond", "dhc
 An external fault, such as an unreachable next hop, does not affect the host's health.
 """
 
+HOST_HEALTH_KINDS: Final = ("host", "tunnel", *sorted(_PARTS_OF_A_HOST))
+"""The health of a host depends only on the components of these kinds."""
+
 
 class HealthIndex:
     """A lookup table that finds the health reports for a host, network, VM or other object."""

@@ -7,7 +7,7 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 from vswitchctl.cli.common.topology_argument import topology_name
-from vswitchctl.cli.show.health import HealthIndex
+from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
 
 if TYPE_CHECKING:
     from vswitchctl.cli.common.client import Client
@@ -67,6 +67,11 @@ class Site:
     @cached_property
     def health(self) -> HealthIndex:
         return HealthIndex(self.client.health_if_known())
+
+    @cached_property
+    def host_health(self) -> HealthIndex:
+        """Return the health of the hosts, without probing their VMs, VLANs and next hops."""
+        return HealthIndex(self.client.health_if_known(HOST_HEALTH_KINDS))
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
         """Fetch the objects at an API path such as '/networks' from the daemon, and cache them.

@@ -25,7 +25,9 @@ def health_of(site: Site, noun: Noun, view: Any, topology: str = "") -> HealthVi
     """
     if hasattr(view, "is_fault"):
         return view  # type: ignore[no-any-return]
-    return site.health.health_of(view, topology) if noun.has_health else None
+    if not noun.has_health:
+        return None
+    return (site.host_health if noun.label == "host" else site.health).health_of(view, topology)
 
 
 def json_of(site: Site, noun: Noun, view: Any, topology: str = "") -> dict[str, object]:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.errors import Unreachable
-from vswitchctl.memo import Latest
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.placement import is_switch, placement, remote_switches, tunnel_addresses
 from vswitchctl.model.state.bond_ports import bond_ports
 from vswitchctl.model.state.intent import Stored
@@ -18,6 +18,7 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.topology import Topology, Uplink
 from vswitchctl.model.views.health import uplink_cause
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.queries.infrastructure import InfrastructureCache
 
 
 class UplinkPlace(NamedTuple):
@@ -58,7 +59,7 @@ class Layout:
     """The uplinks, node locations and tunnel addresses of a topology.
 
     - `uplinks` holds the uplinks of all hosts by name.
-    - `places` maps each node to its host or remote switch.
+    - `places` maps each bridge and uplink to its host or remote switch.
     - `addresses` maps each host or remote switch to its tunnel address.
     """
 
@@ -73,14 +74,15 @@ def describe_place(place: str) -> str:
 
 
 def layout_of(topology: Topology, home: str) -> Layout:
-    """Find a topology's uplinks, its tunnel addresses, and the host of each node.
+    """Find a topology's uplinks, its tunnel addresses, and the host of each bridge and uplink.
 
     `home` is the default host.
     """
     nodes = {name: node for name, node in topology.nodes.items() if type(node) is Uplink}
     if not nodes and not topology.hosts:
         return Layout({}, {}, {})
-    places, switches = placement(topology), remote_switches(topology)
+    infrastructure, switches = index_nodes(topology).infrastructure, remote_switches(topology)
+    places = {name: place for name, place in placement(topology).items() if name in infrastructure}
     uplinks = {}
     for name, bridge in (ends for link in topology.links for ends in link.ways if ends[0] in nodes):
         node, place = nodes[name], places.get(bridge) or home
@@ -96,12 +98,14 @@ class Layouts:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._cache: dict[str, Latest[Layout]] = {}
+        self._cache: dict[str, InfrastructureCache[Layout]] = {}
 
     def of(self, snapshot: HealthSnapshot) -> Iterator[tuple[Stored, Layout]]:
         """Return each topology of this host together with its uplinks and tunnel addresses."""
         with self._lock:
-            self._cache = {name: self._cache.get(name) or Latest(layout_of) for name in snapshot.intent}
+            self._cache = {
+                name: self._cache.get(name) or InfrastructureCache(layout_of) for name in snapshot.intent
+            }
             layouts = [
                 (stored, self._cache[name](stored.topology, stored.home or snapshot.host))
                 for name, stored in sorted(snapshot.intent.items())

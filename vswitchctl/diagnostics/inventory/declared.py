@@ -55,9 +55,15 @@ Placed = TypeVar("Placed", NodeView, InterfaceView)
 class DeclaredService:
     """Serves queries about stored topologies. The class is thread-safe and never reads the switch."""
 
-    def __init__(self, store: Database, loop: LoopHandle, peers: Peers | None = None) -> None:
-        """Create the service. `peers` is the optional client for the daemons of other hosts."""
+    def __init__(
+        self, store: Database, loop: LoopHandle, peers: Peers | None = None, here: Database | None = None
+    ) -> None:
+        """Create the service. `peers` is the optional client for the daemons of other hosts.
+
+        `here` supplies this host's topologies, so that a query about this host need not load all of `store`.
+        """
         self._declared = store
+        self._here = store if here is None else here
         self._loop = loop
         self._part_peers = peers
         self._owned = Latest(owned_by_tenants, layouts)
@@ -97,7 +103,7 @@ class DeclaredService:
 
     def parts(self) -> tuple[PartView, ...]:
         """Return the sync status of each topology on this host."""
-        return tuple(list_local_parts(self._each(), self._loop.host, self._loop.snapshot().last_pass))
+        return tuple(list_local_parts(self._each_local(), self._loop.host, self._loop.snapshot().last_pass))
 
     def document(self, topology: str) -> Topology:
         """Return a stored topology without its status. Raise NotFound if it does not exist."""
@@ -110,9 +116,9 @@ class DeclaredService:
         """
         return find(self._declared.read(), topology)
 
-    def host_labels(self) -> Mapping[str, dict[str, str]]:
-        """Return the labels that the stored topologies assign to each host."""
-        return host_labels(stored.topology for stored in self._each())
+    def host_labels(self, *, everywhere: bool = True) -> Mapping[str, dict[str, str]]:
+        """Return the labels of each host. Without `everywhere`, only this host's topologies are read."""
+        return host_labels(stored.topology for stored in (self._each() if everywhere else self._each_local()))
 
     def history(self, topology: str) -> tuple[GenerationView, ...]:
         """Return the saved versions (generations) of an existing or destroyed topology.
@@ -149,7 +155,9 @@ class DeclaredService:
         """Return each link that has at least one endpoint on this host."""
         last_pass = self._loop.snapshot().last_pass
         states = Statuses(last_pass)
-        return tuple(view for stored in self._each() for view in link_views(stored, states, self._loop.host))
+        return tuple(
+            view for stored in self._each_local() for view in link_views(stored, states, self._loop.host)
+        )
 
     def tenants(self, *, everywhere: bool = False) -> tuple[TenantView, ...]:
         """Return all tenants. If `everywhere` is set, their status covers all hosts."""
@@ -236,6 +244,9 @@ class DeclaredService:
             view.model_copy(update={"confirm_by": deadlines.get((view.name, view.generation))})
             for view in views
         )
+
+    def _each_local(self) -> list[Stored]:
+        return [stored for _, stored in sorted(self._here.read().items())]
 
     def _each(self) -> list[Stored]:
         return [stored for _, stored in sorted(self._declared.read().items())]

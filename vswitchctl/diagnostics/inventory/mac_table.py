@@ -65,7 +65,7 @@ class Macs:
             name: stored
             for stored in self._stored
             for name, node in stored.topology.nodes.items()
-            if isinstance(node, LinuxBridge)
+            if type(node) is LinuxBridge
         }
         if query.bridge is not None and query.bridge not in self._linux_bridges:
             names.bridge(query.bridge)

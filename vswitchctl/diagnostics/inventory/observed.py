@@ -45,9 +45,8 @@ class ObservedService(DeclaredService):
         - `here` is the database that supplies this host's topologies.
         - `problems` returns messages about local failures, such as a process that keeps exiting.
         """
-        super().__init__(store, loop, peers)
+        super().__init__(store, loop, peers, here)
         self._host = host
-        self._here = here
         self._problems = problems
 
     def hosts(self) -> tuple[HostView, ...]:

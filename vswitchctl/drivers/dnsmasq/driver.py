@@ -69,6 +69,7 @@ class ServiceDriver:
                 Instance(self._directory / namespace).remove()
         self._namespaces -= obsolete
         self._protected -= obsolete
+        self._running = {name: spec for name, spec in self._running.items() if name not in obsolete}
         if not self._namespaces:
             stop_keeper(self._directory)
             RestartLog(self._directory).file.unlink(missing_ok=True)
@@ -82,14 +83,17 @@ class ServiceDriver:
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
         failures: dict[Owner, str] = {}
+        # The keeper supervises the unchanged instances, so they need no check here.
+        current = self._running if self._keeper_runs and not moved else {}
+        outdated = {namespace: spec for namespace, spec in services.items() if current.get(namespace) != spec}
         with lock_directory(self._directory):
-            for namespace, spec in services.items():
+            for namespace, spec in outdated.items():
                 self._namespaces.add(namespace)
                 try:
                     self._protect_and_update(namespace, spec)
                 except (VswitchctlError, OSError) as error:
                     failures[spec.owner] = str(error)
-            self._log_recoveries({spec.owner for spec in services.values()} - failures.keys())
+            self._log_recoveries({spec.owner for spec in outdated.values()} - failures.keys())
             # Hold the lock, to avoid killing an old supervisor process while it starts dnsmasq.
             self._wake_keeper()
         self._running = {} if failures else services

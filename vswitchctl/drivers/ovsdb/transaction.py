@@ -142,7 +142,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
             self._wait_for_server(MAYBE_STORED, until=next_server_time)
-            if time.monotonic() >= next_server_time:
+            # A busy client may process the reply late, which is no reason to leave a working server.
+            if time.monotonic() >= next_server_time and txn.commit() == txn.INCOMPLETE:
                 replica.try_next_server()
                 next_server_time = self._deadline
         return txn

@@ -11,7 +11,8 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+from uuid import UUID
 
 from ovsdbapp.backend.ovs_idl.idlutils import RowNotFound
 
@@ -131,6 +132,31 @@ def _plan_transactions(
     return transactions, TimeoutResult(complete, foreign_zones)
 
 
+class _AddZonesCommand(Command):
+    """Adds conntrack zones to a datapath. Unlike `db_add`, the command does not send the existing zones.
+
+    The mutation keeps a zone that another program has added in the meantime (RFC 7047 section 5.1).
+    """
+
+    def __init__(self, api: DatabaseApi, datapath: UUID, policy: UUID, zones: Set[int]) -> None:
+        super().__init__(api)
+        self._datapath, self._policy, self._zones = datapath, policy, zones
+
+    def run_idl(self, txn: Any) -> None:
+        row = {"timeout_policy": ["uuid", str(self._policy)], "external_ids": ["map", [[MARK, "nat"]]]}
+        for zone in self._zones:
+            txn.add_op({"op": "insert", "table": "CT_Zone", "uuid-name": f"zone{zone}", "row": row})
+        entries = [[zone, ["named-uuid", f"zone{zone}"]] for zone in self._zones]
+        txn.add_op(
+            {
+                "op": "mutate",
+                "table": "Datapath",
+                "where": [["_uuid", "==", ["uuid", str(self._datapath)]]],
+                "mutations": [["ct_zones", "insert", ["map", entries]]],
+            }
+        )
+
+
 class _Datapath:
     """Builds the ovsdbapp commands that change the conntrack zones of one datapath type."""
 
@@ -181,11 +207,14 @@ class _Datapath:
             yield api.db_add("Open_vSwitch", self._root.uuid, "datapaths", {self._kind: datapath})
         else:
             datapath = self._row.uuid
-        new_zones = {
-            zone: api.db_create("CT_Zone", timeout_policy=policy, external_ids=mark)
-            for zone in zones - self.own_zones
-        }
-        if new_zones:
+        missing_zones = zones - self.own_zones
+        if missing_zones and self._policy is not None:
+            yield _AddZonesCommand(api, datapath, self._policy.uuid, missing_zones)
+        elif missing_zones:
+            new_zones = {
+                zone: api.db_create("CT_Zone", timeout_policy=policy, external_ids=mark)
+                for zone in missing_zones
+            }
             yield from new_zones.values()
             yield api.db_add("Datapath", datapath, "ct_zones", new_zones)
         if unwanted_zones := self.own_zones - zones:

@@ -23,7 +23,7 @@ from vswitchctl.model.state.conntrack import ENDED, FROM_PORT, IP_PROTOCOL_NUMBE
 from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
 from vswitchctl.model.state.members import Member
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.topology import Topology, split_end
+from vswitchctl.model.topology import Topology
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
@@ -43,8 +43,8 @@ def zones_by_acls(stored: Stored, host: str) -> ZonesByAcls:
     """Return the conntrack zones and names of a host's interfaces, grouped by their list of ACLs."""
     local_nodes, zones = nodes_at(stored, host), defaultdict[Acls, dict[int, str]](dict)
     for end, zone in stored.zones.items():
-        interface = stored.topology.interface(end)
-        if interface is not None and interface.acls and split_end(end)[0] in local_nodes:
+        interface = stored.topology.interface(end) if end.partition(":")[0] in local_nodes else None
+        if interface is not None and interface.acls:
             zones[interface.acls][zone] = end
     return zones
 

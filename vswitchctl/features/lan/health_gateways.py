@@ -10,8 +10,6 @@ from typing import Final
 from vswitchctl.diagnostics.health.causes import uplink_causes
 from vswitchctl.diagnostics.health.observer import HealthSnapshot
 from vswitchctl.features.lan.gateway_layout import Candidate, Gateway, gateways_of
-from vswitchctl.memo import Latest
-from vswitchctl.model.document.placement import layout_parts
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.health import Health, HealthView, switch_cause, vlan_cause
@@ -19,6 +17,8 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS
 from vswitchctl.time_scale import scaled
+from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.infrastructure import InfrastructureCache
 
 HEARTBEAT_TIMEOUT: Final = scaled(2.0)
 """The seconds to wait for a failover peer's heartbeats before reporting the peer as lost.
@@ -38,7 +38,7 @@ class GatewayObserver:
 
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
-        self._layouts: dict[str, Latest[tuple[Gateway, ...]]] = {}
+        self._layouts: dict[str, InfrastructureCache[tuple[Gateway, ...]]] = {}
         self._missing = frozenset[Candidate]()
         self._generations: Mapping[str, int] = {}
 
@@ -67,14 +67,16 @@ class GatewayObserver:
     def _gateways(self, snapshot: HealthSnapshot) -> Iterator[tuple[Topology, Gateway]]:
         """Yield the gateways whose bridges the last reconcile pass has configured."""
         self._layouts = {
-            name: self._layouts.get(name) or Latest(_layout, _layout_inputs)
+            name: self._layouts.get(name) or InfrastructureCache(_layout)
             for name, stored in snapshot.intent.items()
             if stored.topology.routers
         }
         configured = snapshot.last_pass.desired.flows
         for name, layout in self._layouts.items():
             stored = snapshot.intent[name]
-            for gateway in layout(stored.topology, snapshot.host, stored.home):
+            for gateway in layout(
+                stored.topology, snapshot.host, stored.home, wires(stored.topology).entries
+            ):
                 if all(bridge in configured for bridge in gateway.bridges):
                     yield stored.topology, gateway
 
@@ -95,12 +97,11 @@ class GatewayObserver:
             progress = self._loop.wait(progress, seconds)
 
 
-def _layout(topology: Topology, host: str, home: str) -> tuple[Gateway, ...]:
+def _layout(
+    topology: Topology, host: str, home: str, _router_bridges: Mapping[str, frozenset[str]]
+) -> tuple[Gateway, ...]:
+    """Return the gateways of a host. Endpoints affect the gateways only through `_router_bridges`."""
     return tuple(gateways_of(topology, host, home))
-
-
-def _layout_inputs(topology: Topology, host: str, home: str) -> tuple[object, ...]:
-    return *layout_parts(topology), topology.networks, topology.routers, host, home
 
 
 def _received_heartbeats(last_pass: Pass) -> ReceivedHeartbeats:

@@ -61,6 +61,11 @@ def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
     return paths
 
 
+def _path_inputs(stored: Stored, layout: Layout, host: str) -> tuple[object, ...]:
+    """Return the cache key of the paths. `layout` is a new object after each change of the infrastructure."""
+    return layout, stored.failed or None, host
+
+
 class VlanObserver:
     """Probes the VLANs of this host's uplinks."""
 
@@ -71,7 +76,7 @@ class VlanObserver:
 
     def observe(self, snapshot: HealthSnapshot) -> Iterator[HealthView]:
         self._selections = {
-            name: self._selections.get(name) or Latest(select_paths) for name in snapshot.intent
+            name: self._selections.get(name) or Latest(select_paths, _path_inputs) for name in snapshot.intent
         }
         paths = [
             path

@@ -14,7 +14,7 @@ from openflow_apps.switching.learning import rarp_announcement
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.memo import same
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.topology import SEPARATE, Uplink
+from vswitchctl.model.topology import SEPARATE, Topology, Uplink
 from vswitchctl.reconcile.announcer import (
     ANNOUNCE_INTERVAL,
     Announcement,
@@ -24,10 +24,9 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
-from vswitchctl.topology.graph.paths import LinkIndex, entries, wires
-
-NO_WIRES = LinkIndex({}, (), (), {}, {}, frozenset())
-"""An empty `LinkIndex`. It avoids building a real index for a topology without a shared LAN."""
+from vswitchctl.topology.graph.failed_tunnels import FailedLinks
+from vswitchctl.topology.graph.paths import entries, wires
+from vswitchctl.topology.queries.infrastructure import InfrastructureCache
 
 
 class LanEntry(NamedTuple):
@@ -38,21 +37,29 @@ class LanEntry(NamedTuple):
     uplink: str
 
 
+def _find_entries(topology: Topology, failed: FailedLinks) -> frozenset[LanEntry]:
+    if not any(type(node) is Uplink and node.lan != SEPARATE for node in topology.nodes.values()):
+        return frozenset()
+    links = wires(topology, failed)
+    return frozenset(
+        LanEntry(network, switch, uplink)
+        for network in links.lans
+        for switch, uplinks in entries(topology, network, links).items()
+        for uplink in uplinks
+    )
+
+
 class LanEntries:
     """Records which uplink each virtual switch of a topology uses to reach a physical LAN."""
 
-    def __init__(self, stored: Stored) -> None:
-        topology = self._topology = stored.topology
+    def __init__(self, stored: Stored, previous: LanEntries | None = None) -> None:
+        """Find the uplinks. The result of `previous` is reused if only endpoints have changed."""
+        self._topology = stored.topology
         self.stored = stored
-        uplinks = (node for node in topology.nodes.values() if isinstance(node, Uplink))
-        shared = any(uplink.lan != SEPARATE for uplink in uplinks)
-        self._links = wires(topology, stored.failed) if shared else NO_WIRES
-        self.found = frozenset(self._find())
-
-    def _find(self) -> Iterator[LanEntry]:
-        for network in self._links.lans:
-            for switch, uplinks in entries(self._topology, network, self._links).items():
-                yield from (LanEntry(network, switch, uplink) for uplink in uplinks)
+        self._find: InfrastructureCache[frozenset[LanEntry]] = (
+            InfrastructureCache(_find_entries) if previous is None else previous._find
+        )
+        self.found = self._find(stored.topology, stored.failed)
 
     def is_of(self, stored: Stored) -> bool:
         """Check whether this cached object is still valid for the topology `stored`.
@@ -67,12 +74,14 @@ class LanEntries:
 
     def moved(self, former: LanEntries) -> list[LanEntry]:
         """Return (network, switch, new uplink) for each switch whose uplink has changed since `former`."""
+        if self.found is former.found:
+            return []
         former_switches = {entry[:2] for entry in former.found}
         return sorted(entry for entry in self.found - former.found if entry[:2] in former_switches)
 
     def macs(self, entry: LanEntry) -> Iterator[int]:
         """Yield the MAC addresses of the endpoints that are in one network on one virtual switch."""
-        for end, switch in self._links.attached[entry.network].items():
+        for end, switch in wires(self._topology, self.stored.failed).attached[entry.network].items():
             if switch == entry.switch and self._topology.interface(end) is not None:
                 yield mac_number(self._topology.endpoint_mac(end))
 
@@ -105,7 +114,7 @@ class MovedLanEntries(AnnouncementSource[TopologyEntry]):
         for name, stored in intent.items():
             previous = self._entries.get(name)
             if previous is None or not previous.is_of(stored):
-                current = self._entries[name] = LanEntries(stored)
+                current = self._entries[name] = LanEntries(stored, previous)
                 if previous is not None and (moved := current.moved(previous)):
                     yield Announcement(
                         subjects=[(name, entry) for entry in moved],

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from vswitchctl.features.lan.failover_order import lan_gateways, mark
@@ -32,20 +32,36 @@ class SharedRouter(NamedTuple):
     order: tuple[Candidate, ...]
 
 
-def shared_routers(topology: Topology) -> tuple[SharedRouter, ...]:
-    """Return the NAT routers whose outside network is on a physical LAN that several hosts share."""
+FailoverOrders = Mapping[str, tuple[Candidate, ...]]
+"""Maps each routed network on a physical LAN to its gateway hosts, with the preferred host first."""
+
+
+def find_failover_orders(topology: Topology) -> FailoverOrders:
+    """Return the failover order of each gateway. The orders do not depend on endpoints."""
+    places = placement(topology)
+    return {
+        network: tuple(Candidate(mark(topology.name, uplink), places.get(uplink, "")) for uplink in uplinks)
+        for network, uplinks in lan_gateways(topology, wires(topology)).orders.items()
+    }
+
+
+def shared_routers(
+    topology: Topology, find_orders: Callable[[Topology], FailoverOrders] = find_failover_orders
+) -> tuple[SharedRouter, ...]:
+    """Return the NAT routers whose outside network is on a physical LAN that several hosts share.
+
+    Pass `find_orders` to get the failover orders from a cache.
+    """
     outside = {name: router.outside for name, router in topology.routers.items() if router.outside}
     if not outside:
         return ()
-    places, orders = placement(topology), lan_gateways(topology, wires(topology)).orders
+    orders = find_orders(topology)
     return tuple(
         SharedRouter(
             name,
             network,
             frozenset(find_floating_ips_without_forwards(topology, topology.routers[name])),
-            tuple(
-                Candidate(mark(topology.name, uplink), places.get(uplink, "")) for uplink in orders[network]
-            ),
+            orders[network],
         )
         for name, network in outside.items()
         if network in orders and not has_endpoint_as_next_hop(topology, topology.routers[name])

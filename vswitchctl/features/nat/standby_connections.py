@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from typing import NamedTuple
 
 from vswitchctl.cluster.peers import Peers
@@ -22,7 +23,7 @@ from vswitchctl.drivers.conntrack.zones import Conntrack
 from vswitchctl.drivers.processes.unixctl import Unixctl
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.transfer import connection_table, request_connections
-from vswitchctl.features.nat.hosts import SharedRouter, find_source_host, shared_routers
+from vswitchctl.features.nat.hosts import SharedRouter, find_failover_orders, find_source_host, shared_routers
 from vswitchctl.logs import about
 from vswitchctl.memo import Latest
 from vswitchctl.model.state.conntrack import Connection
@@ -31,6 +32,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.plurals import counted
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.topology.queries.infrastructure import InfrastructureCache
 from vswitchctl.worker import RETRY_SECONDS, Worker
 
 LOG = logging.getLogger(__name__)
@@ -59,7 +61,7 @@ class NatStandby(Worker, Watcher):
     """A thread-safe worker that copies NAT connections from the active gateway host to this host."""
 
     def __init__(self, read: Callable[[], Intent], loop: LoopHandle, peers: Peers, appctl: Unixctl) -> None:
-        super().__init__("copy NAT connections to the standby host", self._look)
+        super().__init__("copy NAT connections to the standby host", self.copy_if_due)
         self._read = read
         self._loop = loop
         self._peers = peers
@@ -67,6 +69,8 @@ class NatStandby(Worker, Watcher):
         self._routers: dict[str, Latest[tuple[SharedRouter, ...]]] = {}
         self._copies: dict[Owner, _Copy] = {}
         self._translating: frozenset[Owner] = frozenset()
+        self._last_inputs: tuple[object, ...] = ()
+        self._next_copy = 0.0
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the configuration, the gateway role or the set of live hosts has changed."""
@@ -75,6 +79,22 @@ class NatStandby(Worker, Watcher):
         )
         if after.changes or old_state != new_state:
             self.wake()
+
+    def copy_if_due(self) -> float | None:
+        """Copy the connections if the interval has elapsed, or if a router or a gateway role has changed.
+
+        A copy sends one request for each router, so other changes of the topology must not cause a copy.
+        Return the seconds until the next copy, or None.
+        """
+        last_pass = self._loop.snapshot().last_pass
+        heartbeats = last_pass.ovs and last_pass.ovs.heard
+        inputs = tuple(self._list_shared_routers()), last_pass.desired.answered, heartbeats
+        if inputs == self._last_inputs and (remaining := self._next_copy - time.monotonic()) > 0:
+            return remaining
+        interval = self._look()
+        self._last_inputs = inputs if interval == COPY_INTERVAL else ()
+        self._next_copy = time.monotonic() + COPY_INTERVAL
+        return interval
 
     def _look(self) -> float | None:
         """Copy the NAT connections that this host needs. Return the seconds until the next run, or None."""
@@ -105,7 +125,11 @@ class NatStandby(Worker, Watcher):
     def _list_shared_routers(self) -> Iterator[tuple[Owner, int, SharedRouter]]:
         """Yield (router ID, conntrack zone, router) for each NAT router that can fail over."""
         intent = self._read()
-        self._routers = {name: self._routers.get(name) or Latest(shared_routers) for name in intent}
+        self._routers = {
+            name: self._routers.get(name)
+            or Latest(partial(shared_routers, find_orders=InfrastructureCache(find_failover_orders)))
+            for name in intent
+        }
         for name, stored in intent.items():
             for router in self._routers[name](stored.topology):
                 entity = f"routers/{router.name}"

@@ -8,8 +8,11 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable
+from itertools import chain
 
-from vswitchctl.model.state.intent import Intent
+from vswitchctl.memo import Latest
+from vswitchctl.model.state.intent import Intent, Stored, nodes_at, zone_parts
+from vswitchctl.model.topology import may_move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.reused_zones import bridge_by_datapath
@@ -34,8 +37,18 @@ def zones_with_nat(intent: Intent, host: str) -> set[int]:
         for stored in intent.values()
         if any(f"routers/{router}" in stored.zones for router in stored.topology.routers)
         and stored.concerns(host)
-        for zone in stored.zones.values()
+        for zone in _usable_zones(stored, host)
     }
+
+
+def _usable_zones(stored: Stored, host: str) -> list[int]:
+    """Return the zones of a topology, except for the zones of endpoints that can never be on this host."""
+    nodes, local_nodes = stored.topology.nodes, nodes_at(stored, host)
+    return [
+        zone
+        for end, zone in stored.zones.items()
+        if (name := end.partition(":")[0]) in local_nodes or name not in nodes or may_move(nodes[name])
+    ]
 
 
 class NatTimeouts(Worker, Watcher):
@@ -46,6 +59,7 @@ class NatTimeouts(Worker, Watcher):
         self._read = read
         self._loop = loop
         self._zones: dict[str, set[int]] | None = None
+        self._nat_zones = Latest(zones_with_nat, lambda intent, _: chain(*map(zone_parts, intent.values())))
         self._foreign_zones = frozenset[int]()
         self._next_check = 0.0
 
@@ -60,7 +74,7 @@ class NatTimeouts(Worker, Watcher):
         last = self._loop.snapshot().last_pass
         if last.ovs is None or last.stale:
             return None
-        nat_zones = zones_with_nat(self._read(), self._loop.host)
+        nat_zones = self._nat_zones(self._read(), self._loop.host)
         zones = dict.fromkeys(bridge_by_datapath(last.desired.ovs.bridges), nat_zones) if nat_zones else {}
         if zones != self._zones or (zones and time.monotonic() >= self._next_check):
             self._zones, self._next_check = None, time.monotonic() + CHECK_INTERVAL

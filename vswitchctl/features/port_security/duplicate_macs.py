@@ -15,6 +15,7 @@ from functools import cache
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.health.fault_detectors import FaultKey
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.doctor import FindingView
@@ -55,19 +56,17 @@ def duplicates(views: Iterable[MacView], intent: Intent) -> Iterator[DuplicateMa
     """
 
     @cache
-    def places(topology: str) -> dict[tuple[str, str], tuple[str, str]]:
-        """Map each (network, MAC address) of a topology to its interface and the interface's bridge."""
+    def places(topology: str, network: str) -> dict[str, tuple[str, str]]:
+        """Map each MAC address of a network to its interface and the interface's bridge."""
         if topology not in intent:  # Skip a topology that was deleted after its MAC tables were read.
             return {}
         document = intent[topology].topology
         attached = wires(document).attached
-        return {
-            (interface.network, document.endpoint_mac(end)): (end, attached[interface.network].get(end, ""))
-            for end, interface in document.endpoints().items()
-        }
+        ends = (f"{node}:{name}" for node, name, _ in index_nodes(document).members.get(network, ()))
+        return {document.endpoint_mac(end): (end, attached[network].get(end, "")) for end in ends}
 
     for view in views:
-        end, bridge = places(view.topology).get((view.network, view.mac), ("", ""))
+        end, bridge = places(view.topology, view.network).get(view.mac, ("", ""))
         # Report a learned MAC address as a duplicate only if it is on the endpoint's own bridge.
         # Other bridges may have stale MAC table entries from before the endpoint was added or moved.
         if end and view.port != end and (view.kind == "refused" or view.bridge == bridge):

@@ -15,6 +15,7 @@ from functools import cache, partial
 
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import send_to_ports
+from vswitchctl.compiler.cache import Items
 from vswitchctl.compiler.wiring_builder import HOST_END
 from vswitchctl.features.nat.outer_addresses import Placement, placements
 from vswitchctl.features.routing.moved_addresses import (
@@ -37,6 +38,7 @@ from vswitchctl.reconcile.announcer import (
     link_ports,
 )
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.topology.queries.infrastructure import infrastructure_links
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 
 MAX_RELEASED_ADDRESSES = 10_000
@@ -55,6 +57,7 @@ class _CachedTopology:
 
     stored: Stored
     holders: dict[Address, Holder]
+    items: Items
 
 
 TopologyAddress = tuple[str, Address]
@@ -120,12 +123,15 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         if cached is not None and _has_same_layout(cached.stored, stored):
             cached.stored = stored
             return
-        current = holders(stored.topology)
+        items = Items(None if cached is None else cached.items.entries)
+        current = holders(stored.topology, items)
         former = {} if cached is None else cached.holders
         if cached is not None and cached.stored.generation != stored.generation:
             yield from find_moved_addresses(former, current)
         released = [(address, holder) for address, holder in former.items() if address not in current]
-        self._known[name] = _CachedTopology(stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current})
+        self._known[name] = _CachedTopology(
+            stored, {**dict(released[-MAX_RELEASED_ADDRESSES:]), **current}, items
+        )
 
     def _new_outer(self, stored: Stored, last: Pass) -> list[Address]:
         """Return the external NAT addresses that need a new announcement, such as a gratuitous ARP.
@@ -138,7 +144,11 @@ class MovedAddresses(AnnouncementSource[TopologyAddress]):
         if last.ovs is None or not group_routers_by_outside_network(topology):
             return []
         down = {(key.bridge, last.ovs.ofports.get(key)) for key in last.ovs.down}
-        ports = {place: port for place, port in _ports(stored, last).items() if (place[0], port) not in down}
+        ports = {
+            (bridge, node): number
+            for bridge, node, number in link_ports(topology.name, infrastructure_links(topology), last)
+            if (bridge, number) not in down
+        }
         current = self._outer[topology.name] = placements(topology, ports)
         return [address for address, placement in current.items() if former.get(address) != placement]
 

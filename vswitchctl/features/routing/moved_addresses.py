@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
-from vswitchctl.compiler.endpoints import mac_number, own_addresses
+from vswitchctl.compiler.cache import Items
+from vswitchctl.compiler.endpoints import (
+    SharedRanges,
+    exclusive_addresses,
+    host_range,
+    mac_number,
+    shared_ranges,
+)
 from vswitchctl.compiler.wiring_builder import HOST_END
+from vswitchctl.model.document.node_index import Member, index_nodes
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.topology import LinuxBridge, Topology
 from vswitchctl.topology.graph.paths import Forwarding, forwarding, wires
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network, outer_ranges
 from vswitchctl.topology.queries.routing import routed_subnets
+
+_EMPTY_TOPOLOGY = Topology(name="empty")
 
 
 class Address(NamedTuple):
@@ -59,17 +69,46 @@ def outer_uses(topology: Topology) -> Iterator[tuple[Address, str]]:
                     yield Address(network, 4, number), f"{name}/{targets.get(number, '')}"
 
 
-def holders(topology: Topology) -> dict[Address, Holder]:
-    """Map each IP address to the interface or gateway that has it. Shared addresses are omitted."""
-    attached = wires(topology).attached
+def holders(topology: Topology, cache: Items | None = None) -> dict[Address, Holder]:
+    """Map each IP address to the interface or gateway that has it. Shared addresses are omitted.
+
+    `cache` supplies the results for the interfaces that have not changed since an earlier call.
+    """
+    items, attached = cache or Items(), wires(topology).attached
     owners: dict[Address, Holder] = {}
-    for end, addresses in own_addresses(topology).items():
-        interface = topology.interface(end)
-        switch = None if interface is None else attached.get(interface.network, {}).get(end)
-        if interface is None or switch is None:
-            continue
-        holder = Holder(mac_number(topology.endpoint_mac(end)), switch, end, interface.router)
-        owners |= {Address(interface.network, *address): holder for address in addresses}
+    for network, members in index_nodes(topology).members.items():
+        owners |= items.get_group(
+            network, _network_holders, topology.name, members, attached.get(network, {})
+        )
+    settings = topology.model_copy(update={"nodes": {}, "links": (), "acls": {}, "groups": {}})
+    return owners | items.get(None, _gateway_holders, settings)
+
+
+def _network_holders(
+    items: Items, topology: str, members: Sequence[Member], switches: Mapping[str, str]
+) -> dict[Address, Holder]:
+    interfaces = {f"{name}:{key}": node.interfaces[key] for name, key, node in members}
+    shared = next(iter(shared_ranges(interfaces.items()).values()), ())
+    owners: dict[Address, Holder] = {}
+    for end, member in zip(interfaces, members, strict=True):
+        if end in switches:
+            owners |= items.get(end, _interface_holders, topology, member, switches[end], shared)
+    return owners
+
+
+def _interface_holders(
+    topology: str, member: Member, switch: str, shared: SharedRanges
+) -> dict[Address, Holder]:
+    name, key, node = member
+    end, interface = f"{name}:{key}", node.interfaces[key]
+    mac = _EMPTY_TOPOLOGY.model_copy(update={"name": topology, "nodes": {name: node}}).endpoint_mac(end)
+    holder = Holder(mac_number(mac), switch, end, interface.router)
+    addresses = exclusive_addresses(end, map(host_range, interface.ip), shared)
+    return {Address(interface.network, *address): holder for address in addresses}
+
+
+def _gateway_holders(topology: Topology) -> dict[Address, Holder]:
+    owners: dict[Address, Holder] = {}
     for router in topology.routers.values():
         for network in router.networks:
             gateway = Holder(mac_number(topology.gateway_mac(network)), "", "", router=True)
@@ -90,8 +129,8 @@ def find_moved_addresses(
     Neighbours or external switches have stale entries for these addresses.
     """
     for address, holder in now.items():
-        former = before.get(address)
-        if former is not None and (former.mac, former.switch) != (holder.mac, holder.switch):
+        former = before.get(address, holder)
+        if former is not holder and (former.mac, former.switch) != (holder.mac, holder.switch):
             yield address
 
 

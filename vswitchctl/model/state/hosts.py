@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from vswitchctl.time_scale import scaled
+
 TENANT_HEADER: Final = "Vswitchctl-Tenant"
 """The HTTP header that restricts a request between hosts to one tenant.
 
@@ -51,4 +53,4 @@ class PeerRequest:
     headers: Mapping[str, str] = field(default_factory=dict)
     content: bytes = b""
     tenant: str = ""
-    seconds: float = 30.0
+    seconds: float = scaled(30.0)

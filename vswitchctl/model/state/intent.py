@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from vswitchctl.memo import Latest
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import rule_path
 from vswitchctl.model.document.placement import (
@@ -17,7 +19,7 @@ from vswitchctl.model.document.placement import (
     placement,
     remote_switches,
 )
-from vswitchctl.model.topology import Group, Topology, link_name, split_end
+from vswitchctl.model.topology import Group, Link, Topology, link_name, split_end
 
 Acls = Mapping[str, Sequence[Rule]]
 
@@ -114,8 +116,9 @@ class Stored:
 
 def nodes_at(stored: Stored, host: str) -> frozenset[str]:
     """Return the names of the topology's nodes that are on the given host."""
-    places = placement(stored.topology).items()
-    return frozenset(name for name, place in places if is_here(place, host, stored.home))
+    places = placement(stored.topology)
+    local_places = {place for place in set(places.values()) if is_here(place, host, stored.home)}
+    return frozenset([name for name, place in places.items() if place in local_places])
 
 
 def zone_parts(stored: Stored) -> tuple[object, ...]:
@@ -126,19 +129,33 @@ def zone_parts(stored: Stored) -> tuple[object, ...]:
     return *layout_parts(stored.topology), stored.topology.routers, stored.zones, stored.home
 
 
+def _group_by_daemon(topology: Topology) -> Mapping[str, tuple[list[str], list[Link]]]:
+    """Map each host to the nodes that its daemon configures, and to the links of these nodes."""
+    hosts = daemons(topology)
+    groups = defaultdict[str, tuple[list[str], list[Link]]](lambda: ([], []))
+    for name, host in hosts.items():
+        groups[host][0].append(name)
+    for link in topology.links:
+        for host in {hosts[node] for node, _ in map(split_end, link.ends) if node in hosts}:
+            groups[host][1].append(link)
+    return groups
+
+
+_cached_groups = Latest(_group_by_daemon, layout_parts)
+"""Caches the groups, because a status query can request the entities of every host."""
+
+
 def entities_at(stored: Stored, host: str) -> frozenset[str]:
     """Return the names of the topology's objects on the given host, such as 'nodes/web1'."""
     topology = stored.topology
-    places = daemons(topology).items()
-    nodes = {name for name, place in places if is_here(place, host, stored.home)}
-    interfaces = {
-        end: interface for end, interface in topology.endpoints().items() if split_end(end)[0] in nodes
-    }
+    groups = [group for place, group in _cached_groups(topology).items() if is_here(place, host, stored.home)]
+    nodes = {name: topology.nodes[name] for names, _ in groups for name in names}
+    interfaces = topology.model_copy(update={"nodes": nodes}).endpoints()
     networks = {interface.network for interface in interfaces.values()}
     networks |= {getattr(topology.nodes[name], "network", None) or "" for name in nodes} - {""}
     tenants = {topology.networks[name].tenant for name in networks if name in topology.networks}
     routers = (name for name, router in topology.routers.items() if not networks.isdisjoint(router.networks))
-    links = (link for link in topology.links if any(split_end(end)[0] in nodes for end in link.ends))
+    links = (link for _, group_links in groups for link in group_links)
     return frozenset(
         (
             *((f"hosts/{host}",) if host in topology.hosts else ()),

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.nat import Forward, Range, pool_range
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.topology import EndpointNode, Router, Topology
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference, split_reference_port
 
@@ -151,9 +152,8 @@ def has_endpoint_as_next_hop(topology: Topology, router: Router) -> bool:
     """
     next_hops = {route.via for route in router.routes}
     return any(
-        interface.network == router.outside
-        and not next_hops.isdisjoint(text.partition("/")[0] for text in interface.ip)
-        for interface in topology.endpoints().values()
+        not next_hops.isdisjoint(text.partition("/")[0] for text in node.interfaces[interface].ip)
+        for _, interface, node in index_nodes(topology).members.get(router.outside or "", ())
     )
 
 

@@ -47,6 +47,24 @@ class Standby:
         return self.copied
 
 
+def test_only_the_interval_and_a_changed_role_cause_a_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second, third = ORDER
+    clock = SimpleNamespace(seconds=0.0, monotonic=lambda: clock.seconds)
+    monkeypatch.setattr("vswitchctl.features.nat.standby_connections.time", clock)
+    standby = Standby(monkeypatch, third)
+    standby.last.desired = SimpleNamespace(answers_for=lambda *_: False, answered=frozenset())
+
+    def wake(seconds: float, active_host: str) -> tuple[float | None, list[str]]:
+        clock.seconds, standby.copied = seconds, []
+        standby.last.ovs = SimpleNamespace(heard={"uplink": {mark(TOPOLOGY.name, f"rack-br-{active_host}")}})
+        return standby._standby.copy_if_due(), standby.copied
+
+    assert wake(0, first) == (5, [first])
+    assert wake(2, first) == (3, [])
+    assert wake(5, first) == (5, [first])
+    assert wake(6, second) == (5, [second])
+
+
 def test_a_host_that_takes_over_has_its_copy_and_one_that_is_back_gets_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -1,0 +1,35 @@
+"""The DHCP driver updates only the instances that a change can affect."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
+from vswitchctl.model.state.resources import Owner
+
+
+def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    driver, updated = ServiceDriver(tmp_path), list[str]()
+    monkeypatch.setattr(ServiceDriver, "_keeper_runs", True)
+    monkeypatch.setattr(driver, "_wake_keeper", lambda: None)
+    monkeypatch.setattr(driver, "_protect_and_update", lambda namespace, _: updated.append(namespace))
+
+    def bring(moved: bool = False, **names: str) -> list[str]:
+        services: Any = {
+            key: SimpleNamespace(owner=Owner("t", key), names=text) for key, text in names.items()
+        }
+        updated.clear()
+        assert driver.bring(services, moved=moved) == {}
+        return updated
+
+    assert bring(web="a", db="a") == ["web", "db"]
+    assert bring(web="a", db="b") == ["db"]
+    assert bring(web="a", db="b", moved=True) == ["web", "db"]
+    driver.retire({"db"})
+    assert bring(web="a", db="b") == ["web"]
+    monkeypatch.setattr(ServiceDriver, "_keeper_runs", False)
+    assert bring(web="a", db="b") == ["web", "db"]
