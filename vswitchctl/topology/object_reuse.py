@@ -6,6 +6,7 @@ sharing, even a small edit would invalidate every cache.
 
 from __future__ import annotations
 
+from operator import is_
 from typing import Any, Final, TypeVar
 
 from vswitchctl.memo import same
@@ -68,6 +69,26 @@ class SectionReuse:
     def __call__(self, name: str, section: _Section) -> _Section:
         self._previous[name] = section = reuse_section(section, self._previous.get(name))
         return section
+
+
+class CopyReuse:
+    """Replaces a topology by the previous one if it is a separately parsed copy. Any thread may call it."""
+
+    def __init__(self) -> None:
+        self._previous: Topology | None = None
+
+    def __call__(self, topology: Topology) -> Topology:
+        previous = self._previous
+        # The JSON texts are compared last, because an edit that shares nodes must not encode the whole site.
+        if (
+            previous is not None
+            and len(previous.nodes) == len(topology.nodes)
+            and not any(map(is_, previous.nodes.values(), topology.nodes.values()))
+            and previous.model_dump_json(exclude_unset=True) == topology.model_dump_json(exclude_unset=True)
+        ):
+            return previous
+        self._previous = topology
+        return topology
 
 
 def _reuse_if_equal(new: Any, old: Any) -> Any:

@@ -32,7 +32,7 @@ from vswitchctl.topology.document import MAX_FINDINGS, TOO_MANY_ERRORS, Document
 from vswitchctl.topology.loading.marked_data import MarkedDict, Path, Place, Source, path_text
 from vswitchctl.topology.loading.model_validation import check_shape
 from vswitchctl.topology.loading.source_lines import SourceLocator
-from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.object_reuse import LAYOUT_FIELDS, POLICY_SECTIONS, CopyReuse, shares_layout
 from vswitchctl.topology.short_forms import expand
 from vswitchctl.topology.standalone_nodes import with_standalone_nodes
 
@@ -253,7 +253,8 @@ def validate_submitted(
     Invalid values that older releases accepted cause only a warning here. `new_value_errors` stops users from
     adding more such values.
     """
-    return sort_findings(finding_at(issue, place(issue.path)) for issue in _submitted_issues(topology))
+    found = _submitted_issues(_original_of(topology))
+    return sort_findings(finding_at(issue, place(issue.path)) for issue in found)
 
 
 def _find_submitted_issues(topology: Topology) -> tuple[Issue, ...]:
@@ -264,6 +265,7 @@ def _find_submitted_issues(topology: Topology) -> tuple[Issue, ...]:
     return *_submitted_layout_issues(subject), *_found(all_checks().policy, subject)
 
 
+_original_of: Final = CopyReuse()
 _submitted_issues: Final = Latest(_find_submitted_issues, lambda topology: vars(topology).values())
 
 _submitted_layout_issues: Final = Latest(

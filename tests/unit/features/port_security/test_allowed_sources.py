@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from vswitchctl.compiler.cache import Items
+from vswitchctl.compiler.cache import Cache
 from vswitchctl.compiler.endpoints import (
     all_endpoints,
     has_undeclared_macs,
@@ -17,6 +17,7 @@ from vswitchctl.compiler.endpoints import (
     mac_number,
     own_addresses,
 )
+from vswitchctl.compiler.inputs import LAYOUT
 from vswitchctl.features.port_security.compile import port_security
 from vswitchctl.model.switch import PortSecurity
 from vswitchctl.model.topology import Topology
@@ -43,8 +44,14 @@ def topology(**interfaces: dict[str, Any]) -> Topology:
     )
 
 
+def endpoints_of(layout):
+    cache = Cache()
+    cache.set(LAYOUT, layout)
+    return cache.get(all_endpoints)
+
+
 def security(**keys: Any) -> PortSecurity:
-    found = port_security(all_endpoints.function(Items(), topology(eth0=keys))["n:eth0"])
+    found = port_security(endpoints_of(topology(eth0=keys))["n:eth0"])
     assert found is not None
     return found
 
@@ -84,8 +91,8 @@ def test_without_addresses_any_goes_with_the_mac() -> None:
 
 def test_off_is_off() -> None:
     whole = topology(eth0={"port_security": False, "router": True})
-    assert port_security(all_endpoints.function(Items(), whole)["n:eth0"]) is None
-    assert all_endpoints.function(Items(), whole).keys() == {"n:eth0"}
+    assert port_security(endpoints_of(whole)["n:eth0"]) is None
+    assert endpoints_of(whole).keys() == {"n:eth0"}
 
 
 def test_what_a_pair_leaves_out_is_the_interface_s_own() -> None:
