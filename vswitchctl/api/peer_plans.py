@@ -15,6 +15,7 @@ from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, 
 from vswitchctl.api.fan_out import outcome, parsed, peers_of, question_of
 from vswitchctl.api.topology_parsing import FileName, read_document
 from vswitchctl.cluster.api_errors import Reply
+from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import PeerRequest
@@ -58,11 +59,12 @@ class PeerPlans:
     def results(self) -> dict[str, PeerPlan]:
         """Wait for all hosts, and return the plan or the error of each host."""
         plans, refusing_hosts = dict[str, PeerPlan](), set[str]()
-        local_host = self._peers.known().get(self._peers.host)
-        for host, plan in _collect(self._change_replies).items():
+        replies = _collect(self._change_replies)
+        same_database = self._hosts_with_same_database(replies)
+        for host, plan in replies.items():
             if isinstance(plan, RetryableError):
                 plans[host] = plan
-            elif isinstance(plan, list) and local_host and plan[0].database == local_host.database:
+            elif isinstance(plan, list) and host in same_database:
                 plans[host] = [self._with_sources(plan[0])]
             else:
                 # The host has another generation or another database, or the host refuses the topology.
@@ -71,10 +73,23 @@ class PeerPlans:
         plans |= _collect({**self._document_replies, **self._send_document(refusing_hosts)})
         return dict(sorted(plans.items()))
 
+    def _hosts_with_same_database(self, replies: Mapping[str, PeerPlan]) -> set[str]:
+        """Return the hosts that use this host's database, either directly or through a relay."""
+        hosts, local_name = self._peers.registered(), self._peers.host
+        if local_name not in hosts:
+            return set()
+        databases = {host: plan[0].database for host, plan in replies.items() if isinstance(plan, list)}
+        databases[local_name] = hosts[local_name].database
+        clusters = group_hosts_by_cluster(
+            {host: (database, hosts[host].address) for host, database in databases.items() if host in hosts}
+        )
+        own_cluster = next((members for members in clusters.values() if local_name in members), ())
+        return {*own_cluster, *(host for host in databases if databases[host] == databases[local_name])}
+
     def _send_change(self, hosts: Collection[str], change: ChangeRequest) -> Mapping[str, Future[Reply]]:
         capable_hosts = {
             name
-            for name, host in self._peers.known().items()
+            for name, host in self._peers.registered().items()
             if name in hosts and parse_version(host.version) >= FIRST_RELEASE
         }
         if not capable_hosts:

@@ -40,7 +40,7 @@ def planned(
     peer_plans = {
         host: _plan_from_reply(host, reply, local_plan) for host, reply in replies.results().items()
     }
-    stored_hosts = peers.known()
+    stored_hosts = peers.registered()
     split = describe_split_brain(
         {
             host: (part.database, stored_hosts[host].address)
@@ -60,7 +60,7 @@ def _with_database_id(plan: PlanView, peers: Peers) -> PlanView:
 
     The IDs of all hosts are compared later to detect a split brain.
     """
-    local_host = peers.known().get(peers.host)
+    local_host = peers.registered().get(peers.host)
     return plan if local_host is None else plan.model_copy(update={"database": local_host.database})
 
 

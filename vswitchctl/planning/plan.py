@@ -179,7 +179,8 @@ class Planner:
 
         Raises Outdated if this host has another version of the topology than the sender.
         """
-        intent = self._read()
+        # This host's own topologies are enough, because the sender has checked the others for conflicts.
+        intent = self._loop.read_intent()
         declared = apply_proposed_change(change, intent, self._loop.host)
         stored = intent[change.name]
         proposal = Proposal(stored, declared, with_members_and_moves(declared, stored), change.kept)

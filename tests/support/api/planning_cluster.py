@@ -54,7 +54,7 @@ class PlanningHost:
         self.netlink = ObservedNetlink(NetlinkState(), {}, {}, {})
         self.facts = Facts(host=name, system_datapath=True)
         self.loop = self._create_loop()
-        self.planner = Planner(lambda: self.intent, self.loop, load_apps(), self.known)
+        self.planner = Planner(lambda: self.intent, self.loop, load_apps(), self.registered)
         self.inventory = SimpleNamespace(stored=lambda topology: find(self.intent, topology))
         self._cluster = cluster
         self._app = FastAPI(routes=list(ROUTES))
@@ -88,10 +88,10 @@ class PlanningHost:
             **dict.fromkeys(("domains", "remote", "openflow")),
         )
 
-    def known(self) -> Mapping[str, StoredHost]:
+    def registered(self) -> Mapping[str, StoredHost]:
         return {
-            name: StoredHost(name, host.version, database=host.database)
-            for name, host in self._cluster.items()
+            name: StoredHost(name, host.version, f"192.0.2.{number}:6644", database=host.database)
+            for number, (name, host) in enumerate(self._cluster.items(), 1)
         }
 
     def ask_all(self, question: PeerRequest, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:

@@ -98,6 +98,14 @@ def test_a_host_with_another_version_receives_the_document(difference: str) -> N
     assert compare_plans(cluster, file_request(LARGER_SITE), ("change", "document"))["changes"]
 
 
+def test_a_host_behind_a_relay_of_the_same_cluster_receives_only_the_change() -> None:
+    cluster = cluster_with(SITE)
+    cluster["hv1"].database = "ssl:192.0.2.1:6643"
+    assert compare_plans(cluster, file_request(LARGER_SITE))["changes"]
+    cluster["hv1"].database = "ssl:192.0.2.99:6643"
+    assert compare_plans(cluster, file_request(LARGER_SITE), ("change", "document"))["changes"]
+
+
 def test_migrated_and_standalone_nodes_and_the_plan_of_one_node() -> None:
     cluster = cluster_with(LARGER_SITE.replace("  vm10:\n", "  vm10:\n    standalone: true\n"))
     for host in cluster.values():
