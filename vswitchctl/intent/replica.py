@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, cast
 from uuid import UUID
@@ -21,6 +21,7 @@ from vswitchctl.intent.member_notes import NO_NOTES, read_notes
 from vswitchctl.intent.own_rows import LocalHandovers, moves, read_failed_tunnels, read_members
 from vswitchctl.intent.row_decoding import to_stored
 from vswitchctl.intent.rows import Key, Part, index_by_key
+from vswitchctl.intent.runtime_state import RuntimeState
 from vswitchctl.intent.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
 from vswitchctl.memo import Latest, Steady
 from vswitchctl.model.state.intent import Stored
@@ -28,7 +29,6 @@ from vswitchctl.model.state.members import Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.members import MemberNodes
-from vswitchctl.topology.queries.current_hosts import Relocation
 
 ChangedRows = Mapping[UUID, set[str] | None]
 """Maps the UUID of each changed row to its changed columns, or to None if the row was added or deleted."""
@@ -48,9 +48,7 @@ class _Entry:
     stored: Stored | None = None
     joined: MemberNodes = field(default_factory=MemberNodes)
     claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_refused_claims))
-    current: Latest[Stored] = field(
-        default_factory=lambda: Latest(partial(_with_runtime_state, Relocation()))
-    )
+    current: RuntimeState = field(default_factory=RuntimeState)
 
 
 class Replica:
@@ -112,6 +110,15 @@ class Replica:
             }
             self._intent = MappingProxyType(dict(sorted(decoded.items())))
         return self._intent
+
+    def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
+        """For each expected migration, return the resulting topology. Raises InvalidTopology."""
+        self.intent()
+        predicted = list[Stored]()
+        for entry in self._entries.values():
+            name = entry.part.columns["name"]
+            predicted += entry.current.predict([move for move in expected if move.topology == name])
+        return tuple(predicted)
 
     def documents(self) -> Mapping[str, Stored]:
         """Return all topologies, with each VM on its original host even if it has since migrated.
@@ -279,14 +286,6 @@ def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) ->
 
 def _with_refused_claims(stored: Stored, refused: tuple[RefusedClaim, ...]) -> Stored:
     return replace(stored, refused_claims=refused) if refused else stored
-
-
-def _with_runtime_state(
-    relocated: Relocation, stored: Stored, handed: tuple[Move, ...], broken: FailedLinks
-) -> Stored:
-    """Return the topology with migrated VMs on their new hosts and with its failed tunnels marked."""
-    moved = relocated(stored, handed)
-    return replace(moved, failed=broken) if broken else moved
 
 
 class RowLocation(NamedTuple):

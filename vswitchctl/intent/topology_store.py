@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from pydantic import ValidationError
 
@@ -14,6 +14,7 @@ from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, document_of, form
 from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY, StoredHistory, read_histories
 from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
 from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
+from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Topology
 
 
@@ -31,6 +32,14 @@ class TopologyStore(IntentClient):
             return cached
         with self._reading():
             return self._replica.intent()
+
+    def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
+        """For each expected migration, return the topology that `read` will return after it.
+
+        Raises Unreachable and InvalidTopology.
+        """
+        with self._reading():
+            return self._replica.predict(expected)
 
     def documents(self) -> Mapping[str, Topology]:
         """Return all topologies as if no VM had migrated.

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 
+from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import Unreachable
 from vswitchctl.intent.database import IntentDatabase
@@ -21,17 +22,21 @@ from vswitchctl.migration.history import MigrationHistory, count_port_flows
 from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.migration.lost_hosts import LostHosts
 from vswitchctl.migration.namespaces import migrating_namespaces
-from vswitchctl.migration.state_machine import Guest, desired_reports
+from vswitchctl.migration.state_machine import Guest, desired_reports, expected_moves
 from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
+from vswitchctl.reconcile.snapshot import PREDICTED_TOPOLOGIES
 from vswitchctl.time_scale import scaled
 from vswitchctl.worker import Worker
 
 HANDOVER_TIMEOUT = scaled(10.0)
 """The timeout in seconds for recording in the database that a namespace has moved to another host."""
+
+MAX_PREDICTIONS = 2
+"""A host prepares its flows for at most this many running migrations, because each costs a compilation."""
 
 _Keys = Set[tuple[str, str]]
 """A set of VMs and namespaces, each identified by its topology name and node name."""
@@ -122,9 +127,16 @@ class MigrationCoordinator(Watcher):
         expected = self.arriving.expected()
         self.arriving.tell(self.migrations)
         self.migrations.update(guests, reports.moves, expected, self._flows)
+        self._predict(moves, arrivals)
         if self.migrations.waiting or self.lost_hosts.waiting:
             return MEASURED_SECONDS
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
+
+    def _predict(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> None:
+        """Tell the reconcile loop which topologies to expect, so that it can prepare their flows."""
+        guests = self._machines.migrating(self.store.documents(), moves, arrivals)
+        predicted = self.store.predict(expected_moves(guests)[:MAX_PREDICTIONS])
+        self.loop.submit(PREDICTED_TOPOLOGIES, SameObjects(predicted))
 
     def _guests(self, moves: Collection[Move], arrivals: Collection[Arrival], coming: _Keys) -> list[Guest]:
         """Return the migration state of the VMs in multi-host topologies, as seen from this host."""

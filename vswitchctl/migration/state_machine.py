@@ -95,6 +95,16 @@ def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
     return DesiredReports(frozenset(moves), frozenset(arrivals))
 
 
+def expected_moves(guests: Iterable[Guest]) -> list[Move]:
+    """Predict the `Move` that the source host of each leaving VM will publish."""
+    moves = []
+    for guest in guests:
+        move = _desired_move(guest.at, guest)
+        if move is not None and move not in guest.moves:
+            moves.append(move)
+    return moves
+
+
 def _desired_move(host: str, guest: Guest) -> Move | None:
     own_move = next((move for move in guest.moves if move.host == host and move.base == guest.base), None)
     if guest.state is GuestState.UNKNOWN:

@@ -89,6 +89,24 @@ class VmStateReader:
         self._listed = {(guest.topology, guest.node) for guest in vms}
         return vms
 
+    def migrating(
+        self, documents: Mapping[str, Topology], moves: Collection[Move], arrivals: Collection[Arrival]
+    ) -> list[Guest]:
+        """Return the VMs that any host expects, as their source hosts will see them at the switch-over.
+
+        Call `guests` first, which selects the topologies of this host.
+        """
+        if not arrivals:
+            return []
+        moves_of, arrivals_of = _group_by_vm(moves), _group_by_vm(arrivals)
+        return [
+            Guest(name, node, home, base, GuestState.LEAVING, True, moves_of.get(key, ()), arrivals_of[key])
+            for name, declared in self._declared.items()
+            if name in documents
+            for node, _, home, base in declared(documents[name])
+            if (key := (name, node)) in arrivals_of
+        ]
+
 
 def _declared(topology: Topology) -> list[_DeclaredVm]:
     hosts, switches = placement(topology), find_declared_switches(topology)

@@ -36,8 +36,14 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.compiler_errors import ContainedCompiler
 from vswitchctl.reconcile.device_diff import WiringPlanner, lost_uplinks, stale_ports
 from vswitchctl.reconcile.host_protection import HostProtection
+from vswitchctl.reconcile.prepared_states import PreparedStates
 from vswitchctl.reconcile.protocol import Netlink, Ovs
-from vswitchctl.reconcile.snapshot import IGNORED_HEARTBEATS, TRANSFERRED_ZONES, SubmittedFacts
+from vswitchctl.reconcile.snapshot import (
+    IGNORED_HEARTBEATS,
+    PREDICTED_TOPOLOGIES,
+    TRANSFERRED_ZONES,
+    SubmittedFacts,
+)
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
 from vswitchctl.time_scale import scaled
 
@@ -222,6 +228,7 @@ class HostState:
         self.plan, self.stale_ports = Latest(WiringPlanner().plan), Latest(stale_ports)
         self.lock = WatchedLock(hang_timeout)
         self._compiler = ContainedCompiler(compiler, self._compiling)
+        self._prepared = PreparedStates()
         self._system_datapath = system_datapath
         self._missing_modules = missing_modules
         self._facts, self._vms = Latest(Facts), Latest(vm_facts)
@@ -313,14 +320,38 @@ class HostState:
         Use this method while Open vSwitch is creating ports. A fresh check would mistake a half-attached
         uplink for a NIC that the host uses.
         """
+        facts = self._compiler_facts(ovs, netlink)
+        desired = self._prepared.find(intent, facts) or self._run_compiler(intent, facts, ovs, netlink)
+        self.lock.progress("comparing the host with the topologies")
+        return self._with_worker_status(desired, intent)
+
+    def prepare_switch_overs(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> None:
+        """Compile the desired states that the running migrations will lead to, without applying them."""
+        predicted = [
+            {**intent, stored.topology.name: stored}
+            for stored in PREDICTED_TOPOLOGIES.value_in(self.submitted).objects
+            if stored.topology.name in intent and stored.generation == intent[stored.topology.name].generation
+        ]
+        if not predicted:
+            self._prepared.clear()
+            return
+        # The current state is kept too, because the compiler's own cache holds only its last result.
+        facts = self._compiler_facts(ovs, netlink)
+        self._prepared.prepare(
+            [intent, *predicted], facts, lambda version: self._run_compiler(version, facts, ovs, netlink)
+        )
+
+    def _compiler_facts(self, ovs: ObservedOvs, netlink: ObservedNetlink) -> Facts:
         heard = ovs.heard
         if ignored := IGNORED_HEARTBEATS.value_in(self.submitted):
             heard = {port: marks - ignored for port, marks in heard.items()}
-        facts = replace(self.facts(ovs, netlink), heard=heard, used=self.uses.known)
+        return replace(self.facts(ovs, netlink), heard=heard, used=self.uses.known)
+
+    def _run_compiler(
+        self, intent: Intent, facts: Facts, ovs: ObservedOvs, netlink: ObservedNetlink
+    ) -> DesiredState:
         keep = self._expected[0] if time.monotonic() < self._expected[1] else ""
-        desired = self._compiler.compile(intent, facts, netlink, ovs, keep)
-        self.lock.progress("comparing the host with the topologies")
-        return self._with_worker_status(desired, intent)
+        return self._compiler.compile(intent, facts, netlink, ovs, keep)
 
     def _with_worker_status(self, desired: DesiredState, intent: Intent) -> DesiredState:
         """Add the status reports of the features' background workers to the desired state."""

@@ -396,6 +396,7 @@ class Loop:
         self.failed_ports = dead
         tunnels = {**done.desired.tunnels, **done.desired.lan_uplinks}
         self.store.report_tunnels(frozenset(tunnels[key] for key in dead if key in tunnels))
+        self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
         return done, flows.pass_changes
 
     def _edited_topologies(self, intent: Intent) -> set[str]:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Generic, TypeVar, cast
 
+from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.model.state.resources import Owner, PortKey
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.reconcile.passes import Pass, PassStep
@@ -37,6 +38,7 @@ class Fact(Generic[Value]):
 SubmittedFacts = Mapping[Fact[Any], object]
 
 TRANSFERRED_ZONES: Final = Fact("conntrack zones with connections from another host", frozenset[int]())
+PREDICTED_TOPOLOGIES: Final = Fact("topologies after the running migrations", SameObjects(()))
 IGNORED_HEARTBEATS: Final = Fact("heartbeats of hosts whose daemon is stopped", frozenset[int]())
 
 

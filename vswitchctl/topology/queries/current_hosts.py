@@ -135,8 +135,9 @@ def find_declared_switches(topology: Topology) -> Mapping[str, str]:
     """Map each node to the first switch to which the topology file links the node."""
     switches = dict[str, str]()
     for link in topology.links:
-        for end, peer in link.ways:
-            switches.setdefault(split_end(end)[0], peer)
+        first, second = link.ends
+        switches.setdefault(first.partition(":")[0], second)
+        switches.setdefault(second.partition(":")[0], first)
     return switches
 
 
