@@ -12,7 +12,6 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from tests.support.simulation.flow_tables import BROADCAST, Fabric, Frame
 from tests.support.simulation.forwarding import endpoints_of, members
 from tests.support.simulation.strategies import topologies
-from vswitchctl.features.qos.compile import has_inbound_meter
 from vswitchctl.intent.allocation import allocate_meters
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import OURS, SLOTS
@@ -27,6 +26,15 @@ SLOW = settings(max_examples=60, deadline=None, suppress_health_check=[HealthChe
 def meter_of_flow(value: bytes) -> int | None:
     """The meter instruction, which comes first where there is one."""
     return int.from_bytes(value[18:22], "big") if value[14:16] == b"\0\6" else None
+
+
+def has_inbound_meter(topology: Topology, end: str) -> bool:
+    """Return whether a meter limits the traffic to the endpoint."""
+    profile = topology.qos.get(topology.interface(end).qos or "")
+    if profile is None:
+        return False
+    rate = None if profile.mechanism == "queue" else profile.max_rate
+    return any(value is not None and value.way(inbound=True) is not None for value in (rate, profile.max_pps))
 
 
 def compiled(topology: Topology, kept: dict[str, int]) -> tuple[DesiredState, dict[str, int]]:

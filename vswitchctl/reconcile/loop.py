@@ -94,10 +94,11 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
 
 
 def is_switch_over(before: Intent, now: Intent) -> bool:
-    """Check whether a VM or namespace has migrated while no topology was edited."""
+    """Check whether a VM or namespace has migrated while no topology was edited and no VM joined."""
     return (
         before.keys() == now.keys()
         and all(before[name].generation == now[name].generation for name in now)
+        and all(before[name].members == now[name].members for name in now)
         and any(before[name].moves != now[name].moves for name in now)
     )
 
@@ -366,8 +367,10 @@ class Loop:
         devices.add()
         # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
         if is_switch_over(self._known, intent):
-            flows.correct(devices.desired, devices.ovs.owned.bridges)
-            devices.update_services()
+            try:
+                flows.correct(devices.desired, devices.ovs.owned.bridges)
+            finally:
+                devices.update_services()
         else:
             devices.update_services()
             flows.correct(devices.desired, devices.ovs.owned.bridges)

@@ -9,12 +9,15 @@ from typing import Any
 import pytest
 
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
+from vswitchctl.drivers.dnsmasq.instance import Instance
 from vswitchctl.model.state.resources import Owner
 
 
 def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     driver, updated = ServiceDriver(tmp_path), list[str]()
     monkeypatch.setattr(ServiceDriver, "_keeper_runs", True)
+    pids = {"web": 100, "db": 101}
+    monkeypatch.setattr(Instance, "pid", property(lambda instance: pids.get(instance.namespace)))
     monkeypatch.setattr(driver, "_wake_keeper", lambda: None)
     monkeypatch.setattr(driver, "_protect_and_update", lambda namespace, _: updated.append(namespace))
 
@@ -31,5 +34,8 @@ def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.M
     assert bring(web="a", db="b", moved=True) == ["web", "db"]
     driver.retire({"db"})
     assert bring(web="a", db="b") == ["web"]
+    del pids["db"]
+    assert bring(web="b", db="b") == ["web", "db"]
+    pids["db"] = 102
     monkeypatch.setattr(ServiceDriver, "_keeper_runs", False)
     assert bring(web="a", db="b") == ["web", "db"]

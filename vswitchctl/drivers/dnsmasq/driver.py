@@ -83,9 +83,13 @@ class ServiceDriver:
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
         failures: dict[Owner, str] = {}
-        # The keeper supervises the unchanged instances, so they need no check here.
+        # An unchanged instance needs attention only if it has stopped.
         current = self._running if self._keeper_runs and not moved else {}
-        outdated = {namespace: spec for namespace, spec in services.items() if current.get(namespace) != spec}
+        outdated = {
+            namespace: spec
+            for namespace, spec in services.items()
+            if current.get(namespace) != spec or Instance(self._directory / namespace).pid is None
+        }
         with lock_directory(self._directory):
             for namespace, spec in outdated.items():
                 self._namespaces.add(namespace)

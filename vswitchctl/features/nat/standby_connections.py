@@ -71,6 +71,7 @@ class NatStandby(Worker, Watcher):
         self._translating: frozenset[Owner] = frozenset()
         self._last_inputs: tuple[object, ...] = ()
         self._next_copy = 0.0
+        self._has_failed_copy = False
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
         """Wake the worker if the configuration, the gateway role or the set of live hosts has changed."""
@@ -92,7 +93,7 @@ class NatStandby(Worker, Watcher):
         if inputs == self._last_inputs and (remaining := self._next_copy - time.monotonic()) > 0:
             return remaining
         interval = self._look()
-        self._last_inputs = inputs if interval == COPY_INTERVAL else ()
+        self._last_inputs = inputs if interval == COPY_INTERVAL and not self._has_failed_copy else ()
         self._next_copy = time.monotonic() + COPY_INTERVAL
         return interval
 
@@ -101,6 +102,7 @@ class NatStandby(Worker, Watcher):
         last_pass = self._loop.snapshot().last_pass
         heartbeats = frozenset[int]().union(*(last_pass.ovs.heard.values() if last_pass.ovs else ()))
         settled, needs_retry, is_standby = set[Owner](), False, False
+        self._has_failed_copy = False
         for owner, zone, router in tuple(self._list_shared_routers()):
             is_active = last_pass.desired.answers_for(owner.topology, router.network)
             # On a failover, keep any local copy of the connections, as a peer's copy may be older.
@@ -109,6 +111,7 @@ class NatStandby(Worker, Watcher):
             if is_taking_over or not is_active:
                 source = find_source_host(router.order, self._loop.host, heartbeats, taken=is_taking_over)
             done = not source or self._copy_router(owner, zone, router, source)
+            self._has_failed_copy |= not done
             if is_active:
                 self._copies.pop(owner, None)
                 needs_retry |= not done

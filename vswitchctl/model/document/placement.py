@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from itertools import compress
 from typing import Final, NamedTuple
 
-from vswitchctl.memo import Latest, Recent
+from vswitchctl.memo import Recent
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.topology import Bridge, Link, Node, Overlay, Spanning, Topology
 
@@ -83,7 +83,7 @@ def _find_linked_nodes(topology: Topology) -> list[tuple[str, str]]:
     return [(link.ends[0].partition(":")[0], link.ends[1].partition(":")[0]) for link in topology.links]
 
 
-_linked_nodes: Final = Latest(_find_linked_nodes, lambda topology: (topology.links,))
+_linked_nodes: Final = Recent(_find_linked_nodes, lambda topology: (topology.links,))
 
 
 def _compute_placement(topology: Topology) -> Mapping[str, str]:
