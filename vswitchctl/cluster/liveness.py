@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from vswitchctl.cluster.peers import Peers
-from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
+from vswitchctl.errors import NotFound, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.time_scale import scaled
 
@@ -24,6 +24,18 @@ def is_daemon_working(peers: Peers, host: str) -> bool:
         peers.ask(host, PeerRequest(STATUS_PATH, seconds=FAILOVER_TIMEOUT))
     except VswitchctlError:
         return False
+    return True
+
+
+def is_host_alive(peers: Peers, host: str) -> bool:
+    """Check whether a host's daemon sends any reply, even an error.
+
+    A host that replies may still run its VMs, so no other host may take over their addresses.
+    """
+    try:
+        peers.ask(host, PeerRequest(STATUS_PATH, seconds=FAILOVER_TIMEOUT))
+    except VswitchctlError as error:
+        return not isinstance(error, Unreachable | NotFound)
     return True
 
 

@@ -14,7 +14,7 @@ from vswitchctl.api.host import Host
 from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
-from vswitchctl.cluster.liveness import is_daemon_working
+from vswitchctl.cluster.liveness import is_host_alive
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
@@ -141,7 +141,7 @@ def _create_migration_coordinator(
         migrations=history,
         arrived_vms=ArrivedVms(host=loop.host, loop=loop, peers=peers),
         arriving=ConnectionReceiver(read=store.read, loop=loop, peers=peers, appctl=context.appctl),
-        lost_hosts=LostHosts(host=loop.host, answers=partial(is_daemon_working, peers)),
+        lost_hosts=LostHosts(host=loop.host, answers=partial(is_host_alive, peers)),
     )
 
 
