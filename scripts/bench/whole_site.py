@@ -184,9 +184,9 @@ def main() -> None:
             ratios[f"{task}_{label}_vs_ovn"] = (
                 figures[f"{task}_ms_{label}"] / figures[f"ovn_{task}_ms_{label}"]
             )
-        if previous:
-            cost, previous_cost = (figures[f"apply_node_cpu_ms_{name}"] for name in (label, previous))
-            ratios[f"apply_node_{label}_vs_{previous}"] = cost / previous_cost
+        for task in ("apply_node", "add_port") if previous else ():
+            cost, previous_cost = (figures[f"{task}_cpu_ms_{name}"] for name in (label, previous))
+            ratios[f"{task}_{label}_vs_{previous}"] = cost / previous_cost
         previous = label
     ratios = {name: round(ratio, 3) for name, ratio in ratios.items()}
     print(json.dumps({"bench": "site", "figures": figures, "ratios": ratios}))
