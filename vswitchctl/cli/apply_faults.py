@@ -17,12 +17,16 @@ MAX_FAULTS: Final = 5
 def print_faults(client: Client, topology: str) -> None:
     """Print warnings about the faults of a topology and of the hosts. The exit code is not affected."""
     try:
-        faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
+        with client.tolerating_missing_hosts() as missing_hosts:
+            faults = [fault for fault in client.faults() if fault.topology in ("", topology)]
     except NotFound:  # Print no warnings if the daemon is too old to report network faults.
         return
     except VswitchctlError as error:
         print_lines([f"warning: the health of topology '{topology}' is unknown: {error.message}"], err=True)
         return
+    for host, reason in missing_hosts.items():
+        subject = "the other hosts" if host == "*" else f"host {host}"
+        print_lines([f"warning: the health of {subject} is unknown: {reason}"], err=True)
     root_faults = without_consequences(faults)
     reasons = list({fault.cause: fault.reason for fault in reversed(root_faults)}.values())[::-1]
     if not reasons:

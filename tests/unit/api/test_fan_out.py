@@ -207,6 +207,17 @@ def test_hosts_that_are_not_known_are_missing_without_a_name(capsys: pytest.Capt
     assert "the result contains no data from other hosts: the intent database is not reachable" in said
 
 
+def test_apply_succeeds_if_a_host_does_not_reply_to_the_health_check(capsys, tmp_path):
+    file = tmp_path / "local.yaml"
+    file.write_text("name: local\nnodes: {br0: {kind: bridge}}\n")
+    with short_directory() as directory:
+        app = create_app(MemoryService(), TokenService(MemoryTokens()), peers=Canned({"hv3": GONE}))
+        with running(ApiServer(app, directory / "api.sock")):
+            code = type_command(["--socket", str(directory / "api.sock"), "apply", "--yes", str(file)])
+    assert "the health of host hv3 is unknown" in capsys.readouterr().err
+    assert code == 0
+
+
 def test_files_that_change_are_used_once_they_are_good(tmp_path: Path) -> None:
     file = tmp_path / "number"
 

@@ -301,13 +301,24 @@ class Client(Transport):
         """
         from vswitchctl.model.views.health import HealthView
 
-        missing_hosts, self._missing = self._missing, None
         try:
-            return self.list("/health", HealthView, kind=kinds or None)
+            with self.tolerating_missing_hosts():
+                return self.list("/health", HealthView, kind=kinds or None)
         except NotFound:
             return ()
+
+    @contextmanager
+    def tolerating_missing_hosts(self) -> Iterator[dict[str, str]]:
+        """Yield a dictionary that collects an error for each host that does not reply inside the block.
+
+        These hosts do not change the exit code of the command.
+        """
+        command_errors = self._missing
+        self._missing = block_errors = dict[str, str]()
+        try:
+            yield block_errors
         finally:
-            self._missing = missing_hosts
+            self._missing = command_errors
 
     def verify(self, request: VerifyRequest) -> Iterator[VerifyProgress]:
         """Verify which endpoints of a topology can reach each other, and yield progress reports.
