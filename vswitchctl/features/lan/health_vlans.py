@@ -109,6 +109,10 @@ class VlanObserver:
         silent = [path for path in paths if path.key not in results]
         if not silent:
             return results
+        if all(path.key in self._has_replied for path in silent):
+            # Late replies are common on a busy host, and requests to the peers would add to the load.
+            results |= probe(silent, SECOND_TIMEOUT)
+            return self._without_downgraded_peers(silent, results)
         peers = self._readiness.ask({path.peer.host for path in silent})
         silent = [path for path in silent if not peers[path.peer.host].is_older]
         expected = {
@@ -119,6 +123,18 @@ class VlanObserver:
         }
         second_results = probe(silent, SECOND_TIMEOUT).items()
         return results | {key: replied for key, replied in second_results if replied or key in expected}
+
+    def _without_downgraded_peers(
+        self, paths: Sequence[VlanPath], results: Mapping[PathKey, bool]
+    ) -> dict[PathKey, bool]:
+        """Omit the failed paths to hosts that now run a release without VLAN probes."""
+        failed = {path.key: path.peer.host for path in paths if results.get(path.key) is False}
+        peers = self._readiness.ask(set(failed.values()))
+        return {
+            key: works
+            for key, works in results.items()
+            if key not in failed or not peers[failed[key]].is_older
+        }
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:

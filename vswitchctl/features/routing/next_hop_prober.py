@@ -18,6 +18,7 @@ from vswitchctl.time_scale import scaled
 
 PROBE_INTERVAL: Final = PROBE_TIMEOUT / 4
 POLL_INTERVAL: Final = scaled(0.05)
+"""The seconds before the counters are first read. The interval then doubles up to PROBE_INTERVAL."""
 
 COUNTER_DELAY: Final = scaled(0.6)
 """The extra seconds to wait until the last probe reply appears in the flow counters.
@@ -40,6 +41,7 @@ class _BridgeProbes:
     def __init__(self, openflow: OpenFlowDriver, bridge: str, probes: Collection[NextHopProbe]) -> None:
         self._openflow, self._bridge = openflow, bridge
         self.waiting = {probe: tuple(reply_flows(probe)) for probe in probes}
+        self._requests = {probe: request(probe) for probe in probes}
         self._packets_before, _ = self._read()
 
     def _read(self) -> tuple[Mapping[FlowKey, int], Collection[int]]:
@@ -50,7 +52,9 @@ class _BridgeProbes:
         return {flow.key: flow.packets for flow in flows}, {cookie(flow.value) for flow in flows}
 
     def send(self) -> None:
-        self._openflow.send_frames(self._bridge, dict.fromkeys(map(request, self.waiting)))
+        self._openflow.send_frames(
+            self._bridge, dict.fromkeys(self._requests[probe] for probe in self.waiting)
+        )
 
     def replied(self) -> set[Address]:
         """Return the next hops that have replied to a probe and have a known MAC address."""
@@ -87,13 +91,17 @@ def probe_next_hops(
             errors[name] = error
     replied: set[Address] = set()
     began = next_request = time.monotonic()
+    deadline, interval = began + PROBE_TIMEOUT + COUNTER_DELAY, POLL_INTERVAL
     while bridges:
         now = time.monotonic()
         if next_request <= now < began + PROBE_TIMEOUT:
             next_request = now + PROBE_INTERVAL
             for bridge in bridges.values():
                 bridge.send()
-        time.sleep(POLL_INTERVAL)  # Poll, because Open vSwitch does not report counter changes.
+        # Poll, because Open vSwitch does not report counter changes.
+        next_poll = min(now + interval, next_request if next_request > now else deadline, deadline)
+        time.sleep(max(0.0, next_poll - now))
+        interval = min(2 * interval, PROBE_INTERVAL)
         for name, bridge in bridges.items():
             try:
                 replied |= bridge.replied()
@@ -101,6 +109,6 @@ def probe_next_hops(
                 errors[name] = error
             bridge.forget(replied)
         bridges = {name: bridge for name, bridge in bridges.items() if bridge.waiting and name not in errors}
-        if now >= began + PROBE_TIMEOUT + COUNTER_DELAY:
+        if next_poll >= deadline:
             break
     return replied, errors
