@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from operator import is_
+from threading import RLock
 from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
@@ -49,13 +50,17 @@ class Recent(Generic[T]):
         self._function = function
         self._reads = reads
         self._entries: list[tuple[tuple[object, ...], T]] = []
+        self._computing = RLock()
 
     def __call__(self, *args: Any) -> T:
         """Return the cached result, or call the function and drop the least recently used result."""
         key = tuple(self._reads(*args))
-        entry = next((entry for entry in self._entries if same(entry[0], key)), None)
-        entry = entry or (key, self._function(*args))
-        self._entries = [entry, *(other for other in self._entries if other is not entry)][: self.MAX_RESULTS]
+        # A change wakes several threads at once. One thread computes the result, and the others wait for it.
+        with self._computing:
+            entry = next((entry for entry in self._entries if same(entry[0], key)), None)
+            entry = entry or (key, self._function(*args))
+            others = (other for other in self._entries if other is not entry)
+            self._entries = [entry, *others][: self.MAX_RESULTS]
         return entry[1]
 
 

@@ -9,7 +9,7 @@ import gc
 from collections.abc import Callable
 from functools import wraps
 from threading import Lock
-from time import monotonic
+from time import process_time
 from typing import ParamSpec, TypeVar
 
 P = ParamSpec("P")
@@ -25,9 +25,10 @@ about once per 25 added ports.
 
 
 LONG = 0.05
-"""A function that runs for at least this many seconds is assumed to have created many objects.
+"""A function that uses at least this many seconds of CPU time is assumed to have created many objects.
 
 The garbage collector's own counter can miss new objects, because it subtracts the objects that were freed.
+The elapsed time is no measure of the work, because every function is slow on a busy host.
 """
 
 
@@ -59,13 +60,13 @@ class _Pause:
         with self._lock:
             if not self._running:
                 self._was_on = gc.isenabled()
-                self._began = monotonic()
+                self._began = process_time()
                 gc.disable()
             self._running += 1
 
     def __exit__(self, *_: object) -> None:
         try:  # Do not hold `self._lock` during garbage collection, because a finalizer could deadlock.
-            if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or monotonic() - self._began >= LONG:
+            if gc.get_count()[0] >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG:
                 self._freeze()
         finally:
             with self._lock:
@@ -110,11 +111,11 @@ def without_collecting(function: Callable[P, T]) -> Callable[P, T]:
         nonlocal was_long
         if was_long:
             gc.collect(1)
-        began = monotonic()
+        began = process_time()
         try:
             with _PAUSE:
                 return function(*args, **kwargs)
         finally:
-            was_long = monotonic() - began >= LONG
+            was_long = process_time() - began >= LONG
 
     return run

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import threading
+import time
 import weakref
 
 import pytest
@@ -103,3 +104,12 @@ def test_a_finalizer_may_wait_for_a_thread_that_works_without_the_collector(
         assert ended == [True]
     finally:
         gc.unfreeze()
+
+
+def test_a_function_that_only_waits_freezes_nothing(monkeypatch):
+    freezes = []
+    monkeypatch.setattr(gc, "freeze", lambda: freezes.append(True))
+    monkeypatch.setattr(gc_pause, "LONG", 0.2)
+    gc.collect(0)
+    without_collecting(time.sleep)(gc_pause.LONG)
+    assert not freezes
