@@ -381,7 +381,7 @@ class Nat:
     answers: Mapping[int, Answer] = field(default_factory=lambda: {Opcode.OUTER_NEIGHBOUR: request_neighbour})
 
     def parts(self, switch: Switch) -> Iterator[Part]:
-        """Yield all flows as one group, which does not depend on the endpoints of the inside networks."""
+        """Yield all NAT flows as one cached unit, which ignores the endpoints on inside networks."""
         if switch.nats:
             outer = {nat.outer for nat in switch.nats}
             routers = tuple(

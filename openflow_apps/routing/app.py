@@ -366,7 +366,7 @@ class Routing:
         return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield the flows in groups, so that a new endpoint compiles only its own neighbour entries."""
+        """Yield separately cached sets of flows, so that adding a VM does not recompile its router."""
         if switch.networks or switch.routers:
             yield Part("shared", (switch.owner, bool(switch.routers)), _shared_flows)
         yield Part("next hops", (switch.next_hops, switch.next_hop_probes), _next_hop_flows)

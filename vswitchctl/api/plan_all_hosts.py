@@ -27,7 +27,8 @@ def planned(
     """Ask every affected host what a topology update would change, and merge the replies.
 
     `hosts` must include the hosts of both the old and the new topology. Unreachable hosts cause only a
-    warning. A host receives the original request with `body` only if the host cannot use `change`.
+    warning. If possible, a host receives only the difference from the stored topology (`change`). Otherwise,
+    the host receives the original request with its complete `body`.
     """
     peers = peers_of(request)
     # If the caller is another daemon, omit the topology diff, which the caller computes itself.

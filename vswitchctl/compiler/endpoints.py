@@ -85,7 +85,10 @@ class Endpoint(NamedTuple):
 
 @step(ITEMS, LAYOUT, node_index)
 def network_endpoints(items: Items, layout: Topology, index: NodeIndex) -> dict[str, dict[str, Endpoint]]:
-    """Return the interfaces of all hosts by network. An unchanged network keeps its dict object."""
+    """Return the interfaces of all VMs and namespaces, grouped by network.
+
+    For an unchanged network, the cached dict is returned, so that later compile steps can skip the network.
+    """
     return {
         network: items.get_group(network, _member_endpoints, layout.name, members)
         for network, members in index.members.items()

@@ -1,7 +1,8 @@
-"""Record that many entities have moved in their file, without rewriting the rows of these entities.
+"""Keep the line numbers in the database correct after lines are added to or deleted from a topology file.
 
-Each row stores the 'file:line' of its entity, so one inserted line outdates the rows of all later entities.
-The Topology row therefore lists ranges of stored lines, and the distance by which each range has moved.
+The database row of each object, such as a node or link, stores the 'file:line' that defines the object.
+Inserting one line would therefore require rewriting the rows of all later objects. Instead, the Topology row
+stores line shifts. A line shift is a range of line numbers and an offset to add to them.
 """
 
 from __future__ import annotations
@@ -21,30 +22,30 @@ FIRST_RELEASE: Final = (0, 6, 0)
 """A daemon that is older than this release ignores line shifts, and would show outdated lines."""
 
 MIN_RANGE_SIZE: Final = 16
-"""If fewer neighbouring entities have moved by the same distance, their rows are rewritten instead."""
+"""The minimum number of objects in a line shift. For fewer objects, the database rows are rewritten."""
 
 MAX_ENTRIES: Final = 128
-"""If a document needs more ranges and exceptions than this, all outdated rows are rewritten instead."""
+"""The limit on line ranges plus exceptions. Above it, all rows with outdated line numbers are rewritten."""
 
 MAX_LINE_DIGITS: Final = 9
 
 Range = tuple[str, int, int, int]
-"""A range consists of the file name, the first and the last stored line, and the distance."""
+"""A line shift, as (file name, first stored line number, last stored line number, offset to add)."""
 
 
 @dataclass(frozen=True, slots=True)
 class LineShifts:
-    """The corrections that turn the stored 'file:line' of each entity into its current 'file:line'."""
+    """The offsets that convert line numbers in the database to line numbers in the current topology file."""
 
     ranges: Mapping[str, tuple[Range, ...]] = field(default_factory=dict)
-    """Maps the first part of an entity's path, such as 'links', to the ranges that have moved."""
+    """Maps a type of object, such as 'links', to the line ranges that have moved."""
 
     exceptions: frozenset[str] = frozenset()
-    """The stored lines of these entities are up to date, although the lines are inside a range."""
+    """No offset is added for these objects, because their stored line numbers are already correct."""
 
     @classmethod
     def decode(cls, text: str) -> LineShifts:
-        """Parse the column. Invalid text shifts no lines, because line numbers must not stop a host."""
+        """Parse line shifts from JSON. Ignore invalid text, so that it cannot stop the daemon."""
         with suppress(ValueError, TypeError, LookupError, AttributeError, OverflowError):
             data = json.loads(text)
             ranges = {
@@ -59,7 +60,7 @@ class LineShifts:
         return json.dumps(data, separators=(",", ":"), sort_keys=True) if self.ranges else ""
 
     def current(self, entity: str, source: str) -> str:
-        """Return the current 'file:line' of an entity whose row contains `source`."""
+        """Return the current 'file:line' of an object. `source` is its 'file:line' in the database."""
         ranges = self.ranges.get(entity.partition("/")[0])
         if ranges and entity not in self.exceptions:
             file, line = _split_source(source)
@@ -69,29 +70,30 @@ class LineShifts:
         return source
 
     def excepting(self, written: Mapping[str, str]) -> LineShifts:
-        """Return shifts that leave the locations in `written` unchanged."""
+        """Return a copy that adds no offset to the newly written 'file:line' locations in `written`."""
         shifts = replace(self, exceptions=self.exceptions.difference(written))
         inside = {entity for entity, source in written.items() if shifts.current(entity, source) != source}
         return replace(shifts, exceptions=shifts.exceptions | inside)
 
 
 def valid_shifts_text(columns: Mapping[str, Value]) -> str:
-    """Return the encoded shifts of a Topology row, or '' if an older release has written the row since."""
+    """Return a Topology row's line shifts as JSON, or '' if an older daemon has changed the row since."""
     is_valid = columns[LINE_SHIFTS_REVISION] == columns.get("revision", 0)
     return str(columns[LINE_SHIFTS]) if is_valid else ""
 
 
 def shift_columns(text: str, revision: int) -> dict[str, Value]:
-    """Return the columns that store the encoded shifts for one revision of a Topology row."""
+    """Return the column values that store the line shifts `text` for one revision of a Topology row."""
     return {LINE_SHIFTS: text, LINE_SHIFTS_REVISION: revision if text else 0}
 
 
 def find_shifts(
     current: Mapping[str, str], stored: Mapping[str, str]
 ) -> tuple[LineShifts, Mapping[str, str]]:
-    """Return the shifts and the rows' locations that together result in the locations `current`.
+    """Return the line shifts to store, and the 'file:line' that each object's database row must contain.
 
-    `stored` contains the locations that the rows have now. Most of these locations stay the same.
+    `current` holds the locations in the edited file, and `stored` holds the locations in the database. The
+    line shifts let most rows keep their stored location.
     """
     moved = defaultdict[str, list[tuple[str, int, int]]](list)
     for entity, source in current.items():
@@ -114,7 +116,7 @@ def find_shifts(
 
 
 def _ranges(moved: list[tuple[str, int, int]]) -> Iterator[Range]:
-    """Combine entries of the form (file, stored line, distance) into ranges."""
+    """Merge moved lines into ranges. Each item of `moved` is (file, stored line number, offset)."""
     for (file, distance), group in groupby(sorted(moved), itemgetter(0, 2)):
         lines = [line for _, line, _ in group]
         if len(lines) >= MIN_RANGE_SIZE:

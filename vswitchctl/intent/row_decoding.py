@@ -103,7 +103,7 @@ def _build_model(part: Part) -> Any:
         if name not in values or not is_equal_in_order(new, values[name])
     }
     if _only_endpoints_differ(changed.get("nodes"), model.nodes):
-        # The rows of the nodes are already validated, so only the names of the new nodes remain.
+        # The nodes themselves are already validated. Only the names of the new nodes still need a check.
         nodes = changed["nodes"]
         added = {name: node for name, node in nodes.items() if name not in model.nodes}
         table.model.model_validate({"name": value["name"], "nodes": added}, context=STORED)

@@ -20,10 +20,10 @@ class _Version(NamedTuple):
 
 
 class RuntimeState:
-    """Calculates the effective version of one topology. The class is not thread-safe.
+    """Applies VM migrations and tunnel failures to one stored topology. The class is not thread-safe.
 
-    When a predicted migration takes place, the result is the same object as the prediction. The reconcile
-    loop relies on this to find the flows that it has prepared.
+    When an expected migration happens, this class returns the same object that `predict` returned earlier.
+    The reconcile loop uses that object to look up the flows that it compiled in advance.
     """
 
     def __init__(self) -> None:
@@ -37,7 +37,7 @@ class RuntimeState:
         return self._current.result
 
     def predict(self, expected: Iterable[Move]) -> list[Stored]:
-        """For each expected migration, return the topology that results if it is the next change."""
+        """For each expected migration, return the topology as it would be after only that migration."""
         if self._current is None:
             return []
         stored, moves, failed, _ = self._current

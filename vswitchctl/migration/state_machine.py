@@ -96,7 +96,7 @@ def desired_reports(host: str, guests: Iterable[Guest]) -> DesiredReports:
 
 
 def expected_moves(guests: Iterable[Guest]) -> list[Move]:
-    """Predict the `Move` that the source host of each leaving VM will publish."""
+    """Return the migration records that the source hosts of migrating VMs are expected to write."""
     moves = []
     for guest in guests:
         move = _desired_move(guest.at, guest)

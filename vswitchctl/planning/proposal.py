@@ -16,24 +16,27 @@ from vswitchctl.model.topology import Topology
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, named_entities, topology_change_set
 
 FIRST_RELEASE: Final = (0, 6, 0)
-"""A daemon that is older than this release needs the complete document for a plan."""
+"""Daemons older than this release need the complete topology to plan a change, not just the difference."""
 
 NumberChanges = dict[str, int | None]
-"""The allocated numbers that differ from the stored numbers. A released number has the value None."""
+"""Maps a name to its new VLAN tag, conntrack zone, meter ID or VNI. None means that the ID was released."""
 
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A valid topology that is not stored yet, with its addresses and its allocated numbers."""
+    """A validated topology that is not stored yet.
+
+    Its IP addresses, VLAN tags, conntrack zones, meter IDs and VNIs are already allocated.
+    """
 
     stored: Stored | None
-    """This is the stored version from which the proposal was calculated."""
+    """The version in the database before the change, or None if the topology is new."""
     declared: Stored
-    """This is the topology in the form in which it would be stored."""
+    """The new topology, as it would be written to the database."""
     candidate: Stored
-    """This topology also contains the migrations, and the VMs that joined through their libvirt XML."""
+    """The new topology, with migrated VMs on their current hosts and with the VMs discovered in libvirt."""
     kept: tuple[str, ...]
-    """These nodes stay in the topology although the document does not contain them."""
+    """The names of the nodes that stay in the topology although the new file does not list them."""
 
 
 class ProposedChange(BaseModel):
@@ -62,7 +65,7 @@ class ProposedChange(BaseModel):
 def encode_proposal(
     proposal: Proposal, warnings: tuple[str, ...], *, with_sources: bool
 ) -> ProposedChange | None:
-    """Return the difference between a proposal and its stored version, or None if the topology is new."""
+    """Return the difference between the proposed and the stored topology, or None if the topology is new."""
     old, new = proposal.stored, proposal.declared
     if old is None:
         return None
@@ -109,7 +112,10 @@ def apply_proposed_change(change: ProposedChange, intent: Intent, host: str) -> 
 
 
 def _hash_outline(topology: Topology) -> str:
-    """Hash the names of all entities. A migration or a reordered file changes them within one generation."""
+    """Hash the names of all nodes, links and other objects of a topology, in order.
+
+    A migration or a reordered file can change this list without changing the topology's version number.
+    """
     sections = ("\n".join(named_entities(topology, section)) for section in SECTIONS)
     return sha256("\0".join(sections).encode()).hexdigest()
 

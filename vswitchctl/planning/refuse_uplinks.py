@@ -26,7 +26,7 @@ Devices that do not exist are omitted.
 
 
 def list_kernel_uplinks(here: Topology, facts: Facts) -> tuple[KernelUplink, ...]:
-    """Return the NICs that this host's part of a topology attaches to bridges on the kernel datapath."""
+    """Return this host's uplink NICs that are linked to bridges on the kernel datapath."""
     return tuple(
         KernelUplink(end, uplink, peer, device)
         for link in here.links

@@ -94,7 +94,7 @@ def _rules_by_cookie(stored: Stored, other: Stored | None = None) -> dict[int, R
 
 
 def is_switch_over(before: Intent, now: Intent) -> bool:
-    """Check whether a VM or namespace has migrated while no topology was edited and no VM joined."""
+    """Check whether a VM or namespace migrated, with no topology edit and no change to discovered VMs."""
     return (
         before.keys() == now.keys()
         and all(before[name].generation == now[name].generation for name in now)

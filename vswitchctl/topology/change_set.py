@@ -87,7 +87,7 @@ class ChangeSet:
     def applied(self, topology: Topology) -> Topology:
         """Return a copy of the topology with the changes applied. Unchanged objects are shared.
 
-        Raise UserError if the new order of a section does not list exactly the entries of that section.
+        Raise UserError if `self.order` does not name each object of a reordered section exactly once.
         """
         update = dict(self.settings)
         for section in self.sections:

@@ -61,7 +61,7 @@ def reuse_section(new: Any, old: Any) -> Any:
 
 
 class SectionReuse:
-    """Makes each version of a calculated section share its unchanged objects with the previous version."""
+    """Reuses the unchanged objects from the previous version of a topology section, such as `nodes`."""
 
     def __init__(self) -> None:
         self._previous = dict[str, Any]()
@@ -72,14 +72,14 @@ class SectionReuse:
 
 
 class CopyReuse:
-    """Replaces a topology by the previous one if it is a separately parsed copy. Any thread may call it."""
+    """Returns the previous topology object if the same content was parsed again. The class is thread-safe."""
 
     def __init__(self) -> None:
         self._previous: Topology | None = None
 
     def __call__(self, topology: Topology) -> Topology:
         previous = self._previous
-        # The JSON texts are compared last, because an edit that shares nodes must not encode the whole site.
+        # Compare the JSON last, because encoding a large topology is slow.
         if (
             previous is not None
             and len(previous.nodes) == len(topology.nodes)

@@ -142,7 +142,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
             self._wait_for_server(MAYBE_STORED, until=next_server_time)
-            # A busy client may process the reply late, which is no reason to leave a working server.
+            # Check for the reply again before switching servers, because a busy client may read it late.
             if time.monotonic() >= next_server_time and txn.commit() == txn.INCOMPLETE:
                 replica.try_next_server()
                 next_server_time = self._deadline
@@ -153,8 +153,8 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     ) -> None:
         """Wait for data from the database server, and process it. Raises Unreachable on a timeout.
 
-        `refusal` is an optional error from an earlier attempt. It replaces Unreachable if the client is still
-        connected.
+        `refusal` is the server's error from an earlier attempt, if any. If the wait times out while the
+        client is still connected, that error is raised instead of Unreachable.
         """
         client = self.ovsdb_connection
         is_lost = not (client.waits_for_reconnect or client.idl.in_step)

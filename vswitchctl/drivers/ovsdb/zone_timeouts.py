@@ -40,7 +40,8 @@ _TIMEOUTS: Final = dict.fromkeys(("udp_first", "udp_single", "udp_multiple"), UD
 class ZoneTimeouts:
     """Sets the timeouts of the conntrack zones that NAT uses. The class is thread-safe.
 
-    While there are such zones, the database connection stays open to avoid downloading them on every call.
+    While NAT uses any zone, the database connection stays open, so that the zones are not downloaded again on
+    every call.
     """
 
     def __init__(self, remote: str | Callable[[], str], pki_dir: Path | None = None) -> None:
@@ -135,7 +136,8 @@ def _plan_transactions(
 class _AddZonesCommand(Command):
     """Adds conntrack zones to a datapath. Unlike `db_add`, the command does not send the existing zones.
 
-    The mutation keeps a zone that another program has added in the meantime (RFC 7047 section 5.1).
+    The OVSDB operation `mutate` does not overwrite a zone that another program has added in the meantime (RFC
+    7047 section 5.1).
     """
 
     def __init__(self, api: DatabaseApi, datapath: UUID, policy: UUID, zones: Set[int]) -> None:

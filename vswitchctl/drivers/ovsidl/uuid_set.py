@@ -1,4 +1,4 @@
-"""Update a set of OVSDB references without converting the references that stay the same."""
+"""Update a large set of UUIDs in an OVSDB column without creating an object for each unchanged UUID."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from ovs.db.types import UuidType
 
 
 class UuidSet(Datum):  # type: ignore[misc]  # noqa: PLW1641  # A datum is mutable, so it has no hash.
-    """A `Datum` that holds sorted UUIDs, and creates an `Atom` for each UUID only on demand.
+    """An OVSDB column value that holds a sorted set of UUIDs.
 
-    To add one reference, the library `ovs` copies the set, applies the difference and compares the result.
-    None of these three steps needs the atoms.
+    The library `ovs` normally wraps each UUID in an `Atom` object. This class creates these objects only on
+    demand. To add a UUID, the library only copies, updates and compares the set, which works without them.
     """
 
     def __init__(self, kind: Any, uuids: tuple[UUID, ...]) -> None:

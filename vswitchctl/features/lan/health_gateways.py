@@ -100,7 +100,11 @@ class GatewayObserver:
 def _layout(
     topology: Topology, host: str, home: str, _router_bridges: Mapping[str, frozenset[str]]
 ) -> tuple[Gateway, ...]:
-    """Return the gateways of a host. Endpoints affect the gateways only through `_router_bridges`."""
+    """Return the gateways of a host.
+
+    `_router_bridges` holds the ingress bridges of each router, and serves only as a cache key. A change to a
+    VM or namespace affects the gateways only if these bridges change.
+    """
     return tuple(gateways_of(topology, host, home))
 
 

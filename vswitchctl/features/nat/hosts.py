@@ -37,7 +37,7 @@ FailoverOrders = Mapping[str, tuple[Candidate, ...]]
 
 
 def find_failover_orders(topology: Topology) -> FailoverOrders:
-    """Return the failover order of each gateway. The orders do not depend on endpoints."""
+    """Return each network's gateway hosts in failover order. VMs and namespaces do not affect the order."""
     places = placement(topology)
     return {
         network: tuple(Candidate(mark(topology.name, uplink), places.get(uplink, "")) for uplink in uplinks)

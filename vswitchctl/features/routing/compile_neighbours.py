@@ -1,6 +1,7 @@
-"""Compile the neighbour entries of the endpoints on which no route depends.
+"""Compile the routers' neighbour entries (IP-to-MAC mappings) for ordinary VMs and namespaces.
 
-These entries are cached apart from the routers, so that a new VM does not recompile its router.
+The mappings are cached separately, so that adding a VM does not recompile its router. Next hops, NAT targets
+and possible holders of virtual IPs are compiled with the router instead.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from vswitchctl.topology.queries.routing import is_routed
 def endpoint_neighbours(
     items: Items, plan: ForwardingPlan, endpoints: Mapping[str, Mapping[str, Endpoint]]
 ) -> dict[int, list[Neighbour]]:
-    """Return the entries of the endpoints that the routing plan omits, by the tag of their network."""
+    """Return the IP-to-MAC mappings of the endpoints that are not in `plan`, keyed by VLAN tag."""
     networks, tags = plan.topology.networks, plan.tags
     return {
         tags[name]: items.get_group(name, _network_entries, networks[name], tags[name], members, plan.ends)
@@ -55,6 +56,6 @@ def _endpoint_entries(network: Network, tag: int, endpoint: Endpoint) -> list[Ne
 
 
 def with_neighbours(router: SwitchRouter, entries: Sequence[Sequence[Neighbour]]) -> SwitchRouter:
-    """Return a copy of the router that also has the given neighbour entries."""
+    """Return a copy of the router with the given IP-to-MAC mappings added to its neighbour table."""
     neighbours = sorted(chain(router.neighbours, *entries), key=attrgetter("tag", "version", "address"))
     return replace(router, neighbours=tuple(neighbours))

@@ -18,7 +18,7 @@ from vswitchctl.time_scale import scaled
 
 PROBE_INTERVAL: Final = PROBE_TIMEOUT / 4
 POLL_INTERVAL: Final = scaled(0.05)
-"""The seconds before the counters are first read. The interval then doubles up to PROBE_INTERVAL."""
+"""The initial seconds between polls of the flow counters. The wait then doubles, up to PROBE_INTERVAL."""
 
 COUNTER_DELAY: Final = scaled(0.6)
 """The extra seconds to wait until the last probe reply appears in the flow counters.

@@ -142,7 +142,7 @@ def _group_by_daemon(topology: Topology) -> Mapping[str, tuple[list[str], list[L
 
 
 _cached_groups = Latest(_group_by_daemon, layout_parts)
-"""Caches the groups, because a status query can request the entities of every host."""
+"""Caches the nodes and links of each host, because one status query may need them for every host."""
 
 
 def entities_at(stored: Stored, host: str) -> frozenset[str]:

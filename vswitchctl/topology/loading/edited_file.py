@@ -1,8 +1,8 @@
 """Reloads an edited YAML topology file quickly, by parsing as little of the file as possible.
 
-If only ACLs or only groups were edited, only the edited entries are parsed. After any other edit,
-`unchanged_endpoints.py` skips the unchanged VMs and namespaces. An error causes a full load, so that the user
-always sees the same messages.
+If only ACLs or only ACL groups were edited, only the edited ACLs or groups are parsed. After any other edit,
+`unchanged_endpoints.py` skips the unchanged VMs and namespaces. If there is an error, the whole file is
+parsed, so that the error messages do not depend on the previous version of the file.
 """
 
 from __future__ import annotations
@@ -178,7 +178,7 @@ def _parse_entries(text: str, section: str, file: str) -> _Entries | None:
 def _replace_entries(
     known: Mapping[str, Any], before: Mapping[str, Any], now: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return a copy of the mapping `known`, with the entries in `before` replaced by those in `now`.
+    """Return a copy of `known` in which the ACLs or ACL groups in `now` replace those in `before`.
 
     If an entry's value has not changed, the old object is reused.
     """

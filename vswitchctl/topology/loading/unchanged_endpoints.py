@@ -31,9 +31,9 @@ _ANCHOR: Final = re.compile(r"&[\w-]")
 _UNICODE_WHITESPACE: Final = re.compile(f"[{UNICODE_SPACES}\x85\u1680\u2028\u2029\ufeff]")
 
 MAX_SEPARATORS: Final = MAX_NODES // 4
-"""A file with more punctuation may exceed the limit on data items, which only a complete load can check."""
+"""A file with more YAML separators than this may exceed MAX_NODES values, so it is parsed completely."""
 
-# A loaded topology lists its links by their origin, in the following order.
+# A topology lists explicit links first, then the links generated from `hosts`, `bridge` and VLANs.
 _WRITTEN, _FROM_HOSTS_KEY, _FROM_BRIDGE_KEY, _FROM_VLAN = range(4)
 
 _RankedLink = tuple[tuple[int, int], Link]
@@ -50,7 +50,7 @@ class _Unchanged:
 
 
 def reload_changed_part(text: str, file: str, old_text: str, old: Document) -> Document | None:
-    """Return the document for `text`, or None if the whole file must be loaded, as after any error."""
+    """Load the edited `text`. Return None if the caller must parse the whole file, such as after an error."""
     before = old.topology
     if before is None or not _can_split(text) or not _can_split(old_text):
         return None
@@ -79,7 +79,10 @@ def reload_changed_part(text: str, file: str, old_text: str, old: Document) -> D
 
 
 def _can_split(text: str) -> bool:
-    """Check that the entries are independent of each other, and that only newlines separate the lines."""
+    """Check that the YAML text can be parsed in pieces.
+
+    Anchors, merge keys, tag directives, unusual whitespace or a very large file prevent this.
+    """
     return (
         len(text) <= MAX_BYTES // 2
         and (len(text) <= MAX_SEPARATORS or sum(map(text.count, ":,-?[{")) <= MAX_SEPARATORS)
@@ -92,7 +95,7 @@ def _can_split(text: str) -> bool:
 def _find_unchanged(
     topology: Topology, old: Document, old_blocks: list[Block], new_blocks: list[Block], file: str
 ) -> _Unchanged:
-    """Find the endpoints whose own text and whose links' text appear unchanged in the new file."""
+    """Find the VMs and namespaces whose definitions and links have the same text in both files."""
     unchanged = _Unchanged()
     lines = {entity: int(source[source.rfind(":") + 1 :]) for entity, source in old.sources.items()}
     named_links = {f"links/{link_name(link)}": link for link in topology.links}
@@ -138,16 +141,17 @@ def _find_unchanged(
 def _match_blocks(
     old: Document, lines: Mapping[str, int], old_blocks: list[Block], new_blocks: list[Block]
 ) -> dict[int, Block]:
-    """Map the first line of each old block to the new block with the same text.
+    """Find the unchanged blocks of YAML text in the new file, and return them keyed by old line number.
 
-    A block is certain to contain a whole entry only if the parser has found the next entry directly after
-    the block. Blocks with warnings are left out, because the line of a warning comes from the parser.
+    A block is the text of one node or link. A block is used only if the parser found the next node or link
+    directly after it, which proves that the block is complete. Blocks with warnings are left out, because
+    only the parser can find the new line number of a warning.
     """
     entry_lines = {line for entity, line in lines.items() if entity.startswith("nodes/")}
     link_lines = {line for entity, line in lines.items() if entity.startswith("links/")}
     warning_lines = {finding.line for finding in old.findings}
-    # An escape sequence could hide a key from the searches in the text of a block.
-    # The last block may lack its final newline, which is a part of a multi-line string.
+    # Skip blocks with a backslash, because a text search would miss a key that contains an escape sequence.
+    # Skip the last block, because a missing final newline would change the value of a multi-line string.
     by_text = {block.text: block for block in new_blocks[:-1] if "\\" not in block.text}
     return {
         block.line: match
@@ -160,9 +164,9 @@ def _match_blocks(
 
 
 def _fits(part: Topology, before: Topology, unchanged: _Unchanged, expansion: Expansion) -> bool:
-    """Check that the unchanged endpoints mean the same beside the newly loaded part of the file."""
+    """Check that the newly parsed text does not alter the meaning of the unchanged VMs and namespaces."""
     names = {*part.nodes, *(end.partition(":")[0] for link in part.links for end in link.ends)}
-    # A file without the section `tenants` gets a tenant only if no entry names its tenant.
+    # A file without a `tenants` section gets a default tenant only if nothing in the file names a tenant.
     has_implied_tenant = expansion.origins.get(("tenants", part.name)) == ("name",)
     return (
         part.tenants.keys() == before.tenants.keys()
@@ -179,7 +183,7 @@ def _fits(part: Topology, before: Topology, unchanged: _Unchanged, expansion: Ex
 def _merge(part: Topology, expansion: Expansion, unchanged: _Unchanged, blocks: list[Block]) -> Topology:
     """Insert the unchanged nodes and links at the positions that a complete load would give them."""
     places, starts = expansion.data["nodes"].places, [block.line for block in blocks]
-    # A generated bridge belongs to the block of its LAN, and generated uplinks come last.
+    # Sort a generated bridge at the line that defines its LAN. Sort generated uplinks last.
     nodes = unchanged.nodes | {
         name: (starts[bisect_right(starts, places[name].line) - 1] if name in places else inf, node)
         for name, node in part.nodes.items()

@@ -14,13 +14,13 @@ T = TypeVar("T")
 
 
 def infrastructure_links(topology: Topology) -> list[Link]:
-    """Return the links that lead to no VM and to no namespace."""
+    """Return all links except the links of VMs and namespaces."""
     nodes = index_nodes(topology).infrastructure
     return [link for link in topology.links if link.ends[0] in nodes and link.ends[1] in nodes]
 
 
 class InfrastructureCache(Generic[T]):
-    """Wraps a pure function of a topology, and reuses its result while only endpoints or policies change.
+    """Caches the result of a pure function of a topology across changes to VMs, namespaces and ACLs.
 
     The result may depend on the hosts, networks, routers, switches and uplinks, and on the links between
     them. Pass all other inputs as further arguments, which are compared by value.
