@@ -165,7 +165,7 @@ class Qos:
         return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield the flows in groups, so that a changed port compiles only its own limits."""
+        """Split the QoS flows into separately cached sets, so that unchanged ports are not recompiled."""
         limited = [port for port in switch.ports if port.limits is not None]
         limits = [port.limits for port in limited]
         yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits), _default_flows)

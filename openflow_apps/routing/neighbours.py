@@ -1,4 +1,4 @@
-"""The flows that give a routed packet the MAC address of its declared destination."""
+"""Build the flows that set a routed packet's destination MAC address, like static ARP entries."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from vswitchctl.pipeline.registers import NETWORK
 from vswitchctl.pipeline.tables import NEIGHBOUR, NEXT
 
 DECLARED = 100
-"""The priority of a declared address in table `neighbour`."""
+"""The flow priority in table `neighbour` for IP addresses that are listed in the topology."""
 
 _NEIGHBOUR = {
     version: Template(
@@ -31,7 +31,7 @@ _NEIGHBOUR = {
 
 
 def neighbour_parts(routers: Iterable[SwitchRouter]) -> Parts:
-    """Return a group of flows for each neighbour entry of the routers."""
+    """Return one separately cached flow for each static ARP or IPv6 neighbour entry of the routers."""
     return Parts(tuple(chain.from_iterable(router.neighbours for router in routers)), _neighbour_part)
 
 

@@ -56,7 +56,7 @@ class Peers(Protocol):
         """
 
     def registered(self) -> Mapping[str, StoredHost]:
-        """Return all hosts like `known`, but without the generations that other hosts have applied."""
+        """Return all hosts by name, without reading which topology versions the other hosts have applied."""
 
     def ask_all(
         self, question: PeerRequest, hosts: Collection[str] | None = None

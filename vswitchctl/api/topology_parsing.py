@@ -88,7 +88,8 @@ def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topolog
     if stored_topology is None:
         return topology
     reused = reuse_unchanged_objects(topology, stored_topology)
-    # Return the same object if it already shares everything, so that an apply finds the results of its plan.
+    # If no object was replaced, return `topology` itself instead of the copy.
+    # The `apply` command can then reuse the results that `plan` cached for that object.
     is_shared = reused is not stored_topology and all(
         section is getattr(topology, name)
         or (

@@ -133,7 +133,7 @@ class Peers:
         # Ignore certificate errors for now. They are raised again when a request is sent.
         with suppress(UserError):
             self._http()
-        import_module("httpcore")  # httpx would import this module when it creates the first pool.
+        import_module("httpcore")  # Import httpcore now, so that the first request is not delayed.
 
     def known(self) -> Mapping[str, StoredHost]:
         """Return all hosts in the database by name, including the local host. Raises Unreachable."""
@@ -142,7 +142,7 @@ class Peers:
     def registered(self) -> Mapping[str, StoredHost]:
         """Return all hosts without loading the whole database. Raises Unreachable.
 
-        The result lacks the generations that other hosts have applied.
+        The result does not say which topology versions the other hosts have applied.
         """
         return self._addressed()
 
@@ -151,7 +151,7 @@ class Peers:
 
         Raises Unreachable if the host names cannot be read from the database.
         """
-        read_hosts = cache(self._addressed)  # All requests share one reading of the addresses.
+        read_hosts = cache(self._addressed)  # Read the hosts' addresses only once for all requests.
         recipients = read_hosts().keys() - {self.host} if hosts is None else hosts
         return {
             host: self._threads.submit(self._ask, host, question, read_hosts) for host in sorted(recipients)
@@ -261,7 +261,8 @@ class Transport(httpx.BaseTransport):
     Small requests use TCP_USER_TIMEOUT to detect a dead host quickly. Large requests do not, because they can
     stall while a healthy host is busy.
 
-    Each host has its own pools, because a pool examines all its connections for every request.
+    Each remote host has its own connection pools. A shared pool would be slow, because httpx scans all
+    connections of a pool for every request.
     """
 
     def __init__(self, context: ssl.SSLContext) -> None:

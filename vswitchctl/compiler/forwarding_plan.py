@@ -63,7 +63,10 @@ _migration_bridges = Step(find_migration_bridges, host_layout, host_wiring, FORM
 def switch_paths(
     items: Items, layout: Topology, links: LinkIndex, migrating: frozenset[tuple[str, str]]
 ) -> dict[str, Forwarding]:
-    """Return the paths of each network without its endpoints. Networks of equal shape share their paths."""
+    """Return the forwarding paths between the switches of each network. The result lists no endpoints.
+
+    If several networks use the same switches and links in the same way, their paths are computed only once.
+    """
     further = defaultdict[str, set[str]](set)
     for end, bridge in migrating:
         if (interface := layout.interface(end)) is not None:
@@ -75,7 +78,7 @@ def switch_paths(
 
 @step(link_index, compare=True)
 def switch_links(links: LinkIndex) -> LinkIndex:
-    """Return the link index of the whole topology, without the attached endpoints and uplinks."""
+    """Return a copy of the link lookup tables in which `attached` (endpoints and uplinks) is empty."""
     return replace(links, attached={})
 
 
@@ -109,8 +112,9 @@ _learn_limits = Step(network_limits, routing_layout, _learning_endpoints)
 class ForwardingPlan:
     """The forwarding paths between the switches of a topology, for each network.
 
-    `bridges` lists this host's bridges in the order of the topology file. The paths serve the whole
-    topology, but the plan lists only the endpoints of one part from `layout_parts.py`.
+    `bridges` lists this host's bridges in the order of the topology file. The paths cover all switches of
+    the topology. However, the plan lists only selected endpoints, such as the endpoints on this host.
+    `layout_parts.py` selects these endpoints.
     """
 
     def __init__(
@@ -160,10 +164,10 @@ _routing_endpoints = Step(_endpoints_of_part, routing_layout, all_endpoints, com
 _shared_inputs = switch_paths, uplink_nodes, TAGS, _site
 
 forwarding_plan = Step(ForwardingPlan, host_layout, host_endpoints, _host_links, *_shared_inputs)
-"""This plan lists the endpoints that can have a port on this host."""
+"""The forwarding paths, with only the endpoints that can have a port on this host."""
 
 routing_plan = Step(ForwardingPlan, routing_layout, _routing_endpoints, routing_links, *_shared_inputs)
-"""This plan lists the endpoints on which routes and NAT depend."""
+"""The forwarding paths, with only the endpoints that affect routing, such as next hops and NAT targets."""
 
 
 @step(forwarding_plan, _learn_limits, collect_amendments(lambda hooks: hooks.memberships))

@@ -66,7 +66,7 @@ class TakeoverClock:
 
     @property
     def is_idle(self) -> bool:
-        """Return whether no takeover is being timed, so that the passing of time changes no owner."""
+        """Return True if no timer is running for the takeover of a VM from a failed host."""
         return not self._due and not self._previous
 
     def begin_round(self) -> None:

@@ -1,4 +1,4 @@
-"""Encode a changed topology, and reuse the stored rows of its unchanged nodes and links."""
+"""Convert a changed topology to database rows, reusing the stored rows of unchanged nodes and links."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ _NODE_LISTS = tuple(held.column for held in NODE_COLUMNS.values())
 
 
 def to_shared_part(after: Stored, old: Part) -> Part:
-    """Return the same rows as `to_part`, but encode only the nodes and links that differ from `old`."""
+    """Convert the topology `after` to database rows, reusing the unchanged node and link rows in `old`.
+
+    The result equals the result of `to_part`, which encodes every row again.
+    """
     topology, outdated = after.topology, _outdated_entities(after, old)
     old_nodes = {key: row for column in _NODE_LISTS for key, row in old.parts[column].items()}
     changed = {
@@ -56,7 +59,7 @@ def to_shared_part(after: Stored, old: Part) -> Part:
 
 
 def _outdated_entities(after: Stored, old: Part) -> set[str]:
-    """Return the paths of the entities whose rows need another location, conntrack zone or meter."""
+    """Return the objects, such as 'nodes/web1', whose 'file:line', conntrack zone or meter has changed."""
     paths = set(source_changes(after.sources, row_sources(old)))
     endpoints = {path.removeprefix("interfaces/") for path in paths if path.startswith("interfaces/")}
     for numbers, old_numbers in ((after.zones, zones_of(old)), (after.meters, meters_of(old))):

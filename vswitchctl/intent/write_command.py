@@ -236,7 +236,10 @@ class WriteCommand(IntentCommand):
             refuse_unconfirmed(waiting)
 
     def _shift_lines(self, change: _Change, old_rows: Part | None) -> tuple[str, _Change]:
-        """Return the encoded line shifts, and the change with the locations that the rows must contain."""
+        """Record how far objects have moved in the topology file, to avoid rewriting their database rows.
+
+        Return the encoded line offsets, and `change` with the 'file:line' values to store in the rows.
+        """
         if old_rows is None:
             return "", change
         old_text, stored = valid_shifts_text(old_rows.columns), row_sources(old_rows)

@@ -36,7 +36,10 @@ HANDOVER_TIMEOUT = scaled(10.0)
 """The timeout in seconds for recording in the database that a namespace has moved to another host."""
 
 MAX_PREDICTIONS = 2
-"""A host prepares its flows for at most this many running migrations, because each costs a compilation."""
+"""The maximum number of running migrations for which a host compiles flows in advance.
+
+Each of these migrations costs an extra run of the compiler.
+"""
 
 _Keys = Set[tuple[str, str]]
 """A set of VMs and namespaces, each identified by its topology name and node name."""
@@ -133,7 +136,7 @@ class MigrationCoordinator(Watcher):
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
 
     def _predict(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> None:
-        """Tell the reconcile loop which topologies to expect, so that it can prepare their flows."""
+        """Ask the reconcile loop to compile in advance the flows needed after the running migrations."""
         guests = self._machines.migrating(self.store.documents(), moves, arrivals)
         predicted = self.store.predict(expected_moves(guests)[:MAX_PREDICTIONS])
         self.loop.submit(PREDICTED_TOPOLOGIES, SameObjects(predicted))

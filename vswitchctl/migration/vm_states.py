@@ -26,7 +26,7 @@ _Key = tuple[str, str]
 
 
 _DeclaredVm = tuple[str, Vm, str, str]
-"""Describes a VM by its node name, its node, and its host and its bridge in the topology file."""
+"""A VM as defined in the topology file: (node name, settings, host, bridge)."""
 
 
 class VmStateReader:
@@ -92,9 +92,9 @@ class VmStateReader:
     def migrating(
         self, documents: Mapping[str, Topology], moves: Collection[Move], arrivals: Collection[Arrival]
     ) -> list[Guest]:
-        """Return the VMs that any host expects, as their source hosts will see them at the switch-over.
+        """Return the VMs that are migrating to any host, in the state they will have when they leave.
 
-        Call `guests` first, which selects the topologies of this host.
+        Call the method `guests` first, because it selects the topologies that this method searches.
         """
         if not arrivals:
             return []

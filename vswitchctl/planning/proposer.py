@@ -1,4 +1,7 @@
-"""Validate a topology document and allocate its addresses and numbers, without examining any host."""
+"""Validate a topology, and allocate its IP addresses, VLAN tags, conntrack zones, meter IDs and VNIs.
+
+This module does not examine the network configuration of any host.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +25,8 @@ from vswitchctl.topology.standalone_nodes import standalone_nodes, with_standalo
 def with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
     """Copy the runtime information about VMs from the stored topology to the proposed topology.
 
-    This information says which VMs have migrated, and which VMs have joined a network through their libvirt
-    XML.
+    This information says which VMs have migrated, and which VMs are attached to a network by their
+    libvirt XML instead of the topology file.
     """
     return (
         candidate if known is None else apply_migrations(with_members(candidate, known.members), known.moves)
@@ -31,7 +34,10 @@ def with_members_and_moves(candidate: Stored, known: Stored | None) -> Stored:
 
 
 class Proposer:
-    """Turns documents into proposals. An apply reuses the proposal of the preceding plan."""
+    """Validates a submitted topology, and computes the version that would be stored (a `Proposal`).
+
+    The last result is cached, so the `apply` command can reuse the result of the preceding `plan`.
+    """
 
     def __init__(self, host: str, read_hosts: ReadHosts) -> None:
         self._host = host
@@ -41,10 +47,10 @@ class Proposer:
         self._allocated = Latest(self._allocate, lambda document, intent: (document, *intent.values()))
 
     def __call__(self, document: TopologyDocument, intent: Intent) -> Proposal:
-        """Return the proposal for a document.
+        """Validate a topology document, and return the topology with its addresses and IDs allocated.
 
         Raise InvalidTopology if the document is invalid. Raise Conflict if a host's vswitchctl release is too
-        old for the topology, or if there are not enough free numbers.
+        old for the topology, or if there are not enough free VLAN tags, conntrack zones, meter IDs or VNIs.
         """
         topology, stored = document.topology, intent.get(document.topology.name)
         self._refuse_invalid(topology, None if document.exact else stored)

@@ -1,7 +1,8 @@
-"""Keep the desired states that were compiled ahead of a migration's switch-over.
+"""Cache the network configuration that this host will need when a VM's live migration completes.
 
-While a VM's memory is being copied, each host compiles its topologies as if the VM had already moved. At the
-switch-over, the host then only has to send the flows that differ. Nothing is installed before that.
+While the VM's memory is being copied, each host compiles its topologies as if the VM had already moved. The
+host does not install the result yet. When the VM moves, the host only has to send the changed flows to the
+switch.
 """
 
 from __future__ import annotations
@@ -23,14 +24,15 @@ class _Prepared(NamedTuple):
 class PreparedStates:
     """A cache of compiler results. The caller must hold the lock of the reconcile loop.
 
-    The compiler is pure, so a result is valid for exactly the topologies and facts that produced it.
+    A result depends only on the topologies (`intent`) and on the observed state of the host (`facts`). The
+    result stays valid while both are unchanged.
     """
 
     def __init__(self) -> None:
         self._entries: list[_Prepared] = []
 
     def find(self, intent: Intent, facts: Facts) -> DesiredState | None:
-        """Return the prepared state for these topologies and facts, or None if there is none."""
+        """Return the cached configuration for these topologies and this host state, or None."""
         for entry in self._entries:
             if same(tuple(entry.intent.values()), tuple(intent.values())) and entry.facts == facts:
                 return entry.desired
@@ -39,7 +41,7 @@ class PreparedStates:
     def prepare(
         self, intents: Sequence[Intent], facts: Facts, compile_intent: Callable[[Intent], DesiredState]
     ) -> None:
-        """Compile each version of the topologies that is not prepared yet, and forget all other versions."""
+        """Compile and cache each expected version of the topologies. Remove other versions from the cache."""
         entries = []
         for intent in intents:
             desired = self.find(intent, facts) or compile_intent(intent)

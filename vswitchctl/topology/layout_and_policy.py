@@ -41,7 +41,7 @@ class LayoutSplitter:
 
 
 def is_same_layout(old: Topology, new: Topology) -> bool:
-    """Check whether two layouts are equal, including the order of all keys."""
+    """Check whether two topologies are equal apart from ACLs and address groups. Key order must match too."""
     if len(old.nodes) != len(new.nodes) or old.links != new.links:
         return False
     return all(_is_same_section(getattr(old, name), getattr(new, name)) for name in LAYOUT_FIELDS)
@@ -52,7 +52,7 @@ def _is_same_section(old: Any, new: Any) -> bool:
         return old is new
     if not isinstance(old, dict):
         return True
-    # Equal entities can differ in the order of their keys, which their JSON shows.
+    # Compare the objects as JSON too, because `==` ignores the order of their keys.
     return list(old) == list(new) and all(
         a is b or a.model_dump_json(warnings=False) == b.model_dump_json(warnings=False)
         for a, b in zip(old.values(), new.values(), strict=True)

@@ -11,9 +11,10 @@ from vswitchctl.model.topology import EndpointNode, Topology, split_end
 
 
 def standalone_nodes(topology: Topology, former: Topology | None) -> tuple[str, ...]:
-    """Return the names of the individually added nodes to carry over from the old topology `former`.
+    """Return the names of the nodes that were added individually instead of through a topology file.
 
-    A node is skipped if the new topology has a node with the same name.
+    The nodes come from `former`, the previous version of the topology. A node is skipped if the new topology
+    has a node with the same name.
     """
     nodes = former.nodes.items() if former is not None and former.nodes is not topology.nodes else ()
     return tuple(

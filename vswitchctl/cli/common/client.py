@@ -296,8 +296,8 @@ class Client(Transport):
     def health_if_known(self, kinds: tuple[str, ...] = ()) -> tuple[HealthView, ...]:
         """Return the health of the network components, or () if the daemon lacks the health API.
 
-        `kinds` selects some kinds of components. The caller is responsible for warning about unreachable
-        hosts.
+        If `kinds` is not empty, only components of those kinds are returned. The caller is responsible for
+        warning about unreachable hosts.
         """
         from vswitchctl.model.views.health import HealthView
 
@@ -309,9 +309,9 @@ class Client(Transport):
 
     @contextmanager
     def tolerating_missing_hosts(self) -> Iterator[dict[str, str]]:
-        """Yield a dictionary that collects an error for each host that does not reply inside the block.
+        """Prevent hosts that are unreachable during the `with` block from changing the exit code.
 
-        These hosts do not change the exit code of the command.
+        Yield a dictionary that maps each unreachable host to its error message.
         """
         command_errors = self._missing
         self._missing = block_errors = dict[str, str]()

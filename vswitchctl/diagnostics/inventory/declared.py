@@ -60,7 +60,8 @@ class DeclaredService:
     ) -> None:
         """Create the service. `peers` is the optional client for the daemons of other hosts.
 
-        `here` supplies this host's topologies, so that a query about this host need not load all of `store`.
+        `here` is an optional view of the database that contains only this host's topologies. Queries about
+        this host read that view, to avoid loading the whole database.
         """
         self._declared = store
         self._here = store if here is None else here
@@ -117,7 +118,7 @@ class DeclaredService:
         return find(self._declared.read(), topology)
 
     def host_labels(self, *, everywhere: bool = True) -> Mapping[str, dict[str, str]]:
-        """Return the labels of each host. Without `everywhere`, only this host's topologies are read."""
+        """Return the labels of each host. If `everywhere` is false, read only this host's topologies."""
         return host_labels(stored.topology for stored in (self._each() if everywhere else self._each_local()))
 
     def history(self, topology: str) -> tuple[GenerationView, ...]:

@@ -83,7 +83,7 @@ class ServiceDriver:
         if not services or (services == self._running and not moved and self._keeper_runs):
             return {}
         failures: dict[Owner, str] = {}
-        # An unchanged instance needs attention only if it has stopped.
+        # Skip each dnsmasq process that is still running and whose configuration has not changed.
         current = self._running if self._keeper_runs and not moved else {}
         outdated = {
             namespace: spec

@@ -226,7 +226,10 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
 
 
 def read_references(row: Any, name: str) -> Iterable[UUID]:
-    """Return the sorted UUIDs in a set of references, which may include rows that the client lacks."""
+    """Return the sorted UUIDs of the rows that the column `name` refers to.
+
+    The result may include rows that this client has not received from the server.
+    """
     data = _committed_columns(row)
     return [child.uuid for child in getattr(row, name)] if data is None else tuple(data.plain(name))
 

@@ -62,7 +62,10 @@ def select_paths(stored: Stored, layout: Layout, host: str) -> list[VlanPath]:
 
 
 def _path_inputs(stored: Stored, layout: Layout, host: str) -> tuple[object, ...]:
-    """Return the cache key of the paths. `layout` is a new object after each change of the infrastructure."""
+    """Return the cache key for `select_paths`.
+
+    The key omits the topology, because `layout` is replaced whenever a switch or an uplink changes.
+    """
     return layout, stored.failed or None, host
 
 
@@ -110,7 +113,8 @@ class VlanObserver:
         if not silent:
             return results
         if all(path.key in self._has_replied for path in silent):
-            # Late replies are common on a busy host, and requests to the peers would add to the load.
+            # These paths have worked before, so the replies are probably late because a host is busy.
+            # Probe again before querying the remote daemons, because the queries would add to the load.
             results |= probe(silent, SECOND_TIMEOUT)
             return self._without_downgraded_peers(silent, results)
         peers = self._readiness.ask({path.peer.host for path in silent})
@@ -127,7 +131,7 @@ class VlanObserver:
     def _without_downgraded_peers(
         self, paths: Sequence[VlanPath], results: Mapping[PathKey, bool]
     ) -> dict[PathKey, bool]:
-        """Omit the failed paths to hosts that now run a release without VLAN probes."""
+        """Ignore the failed probes to hosts that were downgraded to a release without VLAN probes."""
         failed = {path.key: path.peer.host for path in paths if results.get(path.key) is False}
         peers = self._readiness.ask(set(failed.values()))
         return {

@@ -82,10 +82,10 @@ class NatStandby(Worker, Watcher):
             self.wake()
 
     def copy_if_due(self) -> float | None:
-        """Copy the connections if the interval has elapsed, or if a router or a gateway role has changed.
+        """Copy the NAT connections if `COPY_INTERVAL` has elapsed, or if a router or gateway has changed.
 
-        A copy sends one request for each router, so other changes of the topology must not cause a copy.
-        Return the seconds until the next copy, or None.
+        Other topology changes do not trigger copying, because copying costs one request for each router.
+        Return the seconds until the next run, or None if no run is scheduled.
         """
         last_pass = self._loop.snapshot().last_pass
         heartbeats = last_pass.ovs and last_pass.ovs.heard

@@ -1,7 +1,8 @@
-"""Find the part of a topology that the layout checks must examine after VMs or namespaces have changed.
+"""Select the nodes and links that must be validated again after VMs or namespaces have changed.
 
-An unchanged endpoint can be left out if it has only ordinary settings, if nothing refers to it, and if it
-shares no name and no address with a changed endpoint. `docs/design/dry-run.md` lists the rules.
+Validation can skip an unchanged VM or namespace that meets three conditions. It sets only keys from
+`ORDINARY_KEYS`, nothing refers to it, and it shares no name or address with a changed VM or namespace.
+`docs/design/dry-run.md` lists the rules.
 """
 
 from __future__ import annotations
@@ -25,7 +26,11 @@ ORDINARY_KEYS: Final = frozenset(
         *("network", "ip", "chosen", "mac", "acls", "qos", "port_security", "portgroup", "ends"),
     )
 )
-"""An endpoint that sets any other key is checked after every change. A new key is therefore safe."""
+"""The keys that an unchanged VM or namespace may set and still be skipped during validation.
+
+A VM or namespace that sets any other key is always validated. A key that is added to the file format later is
+therefore validated by default.
+"""
 
 
 class _Endpoint(NamedTuple):
@@ -43,7 +48,7 @@ class _Endpoint(NamedTuple):
 
 
 class EndpointIndex:
-    """The endpoints of a topology, and the names of the endpoints that differ from the previous version."""
+    """Indexes the VMs and namespaces of a topology, and records which have changed since the last version."""
 
     def __init__(self, topology: Topology, previous: EndpointIndex | None = None) -> None:
         self.topology = topology
@@ -80,7 +85,7 @@ class EndpointIndex:
                 endpoint = _describe_endpoint(topology, name, node, links[name])
                 self.changed.add(name)
             elif endpoint.node is not node:
-                # Keep the newer objects, because the next version will probably share them.
+                # Store the newer of the equal objects, because the next topology version probably reuses it.
                 endpoint = endpoint._replace(node=node, links=links[name])
             self.endpoints[name] = endpoint
         self.representatives: Mapping[tuple[str, str], str] = {
@@ -89,12 +94,13 @@ class EndpointIndex:
 
 
 def find_affected_part(old: EndpointIndex, new: EndpointIndex, required: Collection[str]) -> Topology | None:
-    """Return the new topology without the unaffected endpoints, or None if everything must be checked.
+    """Return the new topology without the VMs and namespaces that validation can skip.
 
-    The old topology must be free of errors. The nodes in `required` are always included.
+    Return None if the whole topology must be validated. The old topology must be free of errors. The nodes in
+    `required` are always included.
     """
     topology = new.topology
-    # Guaranteed rates are added up over all endpoints.
+    # The check of guaranteed bandwidth (`min_rate`) needs all endpoints, because it adds up their rates.
     if not new.has_same_context or any(profile.min_rate for profile in topology.qos.values()):
         return None
     changed = [
@@ -153,7 +159,7 @@ def _other_defaults(model: type[BaseModel]) -> dict[str, Any]:
 
 
 def _list_references(topology: Topology) -> Iterator[str]:
-    """Yield every name and address by which a router or an expectation may refer to an endpoint."""
+    """Yield every name and address by which a router or the `expect` section may refer to an endpoint."""
     texts = [end for group in topology.expect.reachable for end in group] if topology.expect else []
     for router in topology.routers.values():
         yield from (route.via for route in router.routes)

@@ -87,7 +87,7 @@ class Forwarding:
     blocked: frozenset[str] = frozenset()
 
     def with_attached(self, attached: Mapping[str, str]) -> Forwarding:
-        """Return these paths with the given endpoints and uplinks, except for the blocked uplinks."""
+        """Return a copy that lists the given endpoints and uplinks. Blocked uplinks are left out."""
         if self.blocked:
             attached = {end: switch for end, switch in attached.items() if end not in self.blocked}
         return replace(self, attached=attached)
@@ -213,7 +213,7 @@ def _build_link_index(topology: Topology, failed: FailedLinks) -> LinkIndex:
     bridges = {name for name, node in switch_nodes.items() if type(node) is Bridge}
     for link in topology.links:
         a, b = link.ends
-        # Most links connect an interface to a bridge, and need none of the tests for other links.
+        # For speed, handle the most common case first: a link between an interface and a bridge.
         end, peer = (b, a) if a in bridges else (a, b)
         if peer in bridges and end in interfaces and (network := interfaces[end].network) in attached:
             attached[network][end] = peer
@@ -277,9 +277,9 @@ def _networks(topology: Topology, end: str) -> Collection[str]:
 
 
 class NetworkShape(NamedTuple):
-    """The data that determines the paths of a network. Networks with equal shapes have equal paths.
+    """The switches, links and other inputs from which the forwarding paths of a network are computed.
 
-    A shape names no endpoint, so it stays equal if a switch of the network gets one more VM.
+    Endpoints are not listed, so adding a VM to a switch that is already in `destinations` changes nothing.
 
     - `switches` contains the switches that may carry the network.
     - `destinations` contains the switches that have an endpoint or an uplink in the network.
@@ -299,7 +299,7 @@ class NetworkShape(NamedTuple):
 
 
 def network_shape(links: LinkIndex, network: str, further: Collection[str] = ()) -> NetworkShape:
-    """Return the shape of a network. The switches in `further` receive its broadcasts in any case."""
+    """Collect the inputs for `compute_paths`. The switches in `further` always receive broadcasts."""
     foreign = {name for name, carried in links.linux_bridges if carried != network}
     destinations = frozenset(links.attached.get(network, {}).values())
     entries = links.entries.get(links.routers.get(network, ""), frozenset())

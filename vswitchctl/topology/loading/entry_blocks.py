@@ -1,6 +1,7 @@
 """Split the sections `nodes` and `links` of a YAML file into blocks of text, without parsing the file.
 
-A block normally contains one entry. The split relies on indentation only, so the caller must verify it.
+A block normally contains one node or one link. Blocks are detected only by their indentation, so the caller
+must verify the result.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _NEXT_SECTION: Final = re.compile(r"\n(?:[^\s#-]|-\S)")
 
 
 class Block(NamedTuple):
-    """The text from the first line of an entry to the first line of the next entry."""
+    """The YAML text of one node or link, up to the line on which the next node or link starts."""
 
     section: str
     text: str
@@ -49,10 +50,11 @@ def _split_section(text: str, section: str) -> list[Block]:
 
 
 def read_without_blocks(text: str, file: str, omitted: Iterable[Block]) -> MarkedDict | None:
-    """Parse a file without some of its blocks, and keep the line numbers of all other entries.
+    """Parse a YAML file without the nodes and links in `omitted`, preserving the original line numbers.
 
-    A placeholder replaces each run of omitted blocks. Return None if the remaining text has a problem, or if
-    a placeholder is not parsed as an entry of its section, for example because it is inside a quoted string.
+    Consecutive omitted blocks are replaced with one placeholder. Return None if the remaining text has errors
+    or warnings. Also return None if a placeholder is not parsed as a node or link, for example because it is
+    inside a quoted string.
     """
     pieces, offset, last_indent = list[str](), 0, -1
     placeholders: dict[str, set[int]] = {"nodes": set(), "links": set()}

@@ -78,13 +78,13 @@ def reservations(topology: Topology) -> dict[str, tuple[Reservation, ...]]:
 
 
 def build_reservation(end: str, interface: Interface, mac: str) -> Reservation:
-    """Return the reservation of an interface, without checking whether its host name is free."""
+    """Return the DHCP reservation of an interface, without checking that its host name is unique."""
     addresses = tuple(ip_interface(text).ip for text in interface.ip)
     return Reservation(end, host_name(split_end(end)[0]), mac, addresses, interface.dhcp)
 
 
 def with_unique_names(entries: Iterable[Reservation]) -> tuple[Reservation, ...]:
-    """Return the reservations of one network. If nodes have the same host name, the first node keeps it."""
+    """Remove duplicate host names from a network's DHCP reservations. The first node keeps the name."""
     name_owners, unique = dict[str, str](), []
     for entry in entries:
         node = split_end(entry.end)[0]

@@ -26,7 +26,7 @@ _WITH_PORT: Final = re.compile(rf"(?P<reference>{_NAME})(?::(?P<port>[0-9]{{1,9}
 class JoinedInterface(Interface):
     """A VM interface that is configured in libvirt instead of the topology file.
 
-    `held_name` is the VM's libvirt name. It is empty if another VM has already claimed that name. The class
+    `held_name` is the VM's libvirt name. It is empty if another VM is already using that name. The class
     is for internal use only.
     """
 
