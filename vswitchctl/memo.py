@@ -38,10 +38,10 @@ class Latest(Generic[T]):
 
 
 class Recent(Generic[T]):
-    """Wraps a pure function like `Latest`, but caches the results of several calls.
+    """Caches the most recently used results of a pure function, whereas `Latest` caches only one result.
 
     Use this class if callers alternate between versions, such as a stored and a proposed topology. Any thread
-    may call the wrapper. The function `reads` computes the key objects from the arguments.
+    may call the wrapper. The function `reads` computes the cache key from the arguments.
     """
 
     MAX_RESULTS = 6

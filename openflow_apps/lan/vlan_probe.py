@@ -82,7 +82,10 @@ def request(port: int, vid: int | None, station: int, peer_station: int, token: 
 
 @lru_cache(maxsize=512)
 def _build_request(port: int, vid: int | None, station: int, peer_station: int) -> tuple[bytes, bytes]:
-    """Return a probe without its token, and the probe's actions. Each health check sends the same probes."""
+    """Return the Ethernet frame of a probe, without the token, and the OpenFlow actions that send it.
+
+    The result is cached, because each health check sends the same probes.
+    """
     source, destination = (PROBER | station).to_bytes(6), (RESPONDER | peer_station).to_bytes(6)
     return frames.ethernet_frame(source, destination, LOOPBACK, _PAYLOAD, vid), encoded(output(port))
 

@@ -103,7 +103,10 @@ class Learning:
         return (entry for part in single(self.parts(switch)) for entry in part.make(*part.inputs))
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
-        """Yield the flows in groups, so that a new endpoint compiles only the flows of its MAC address."""
+        """Yield the MAC learning flows in sets that are cached separately.
+
+        When an endpoint is added, only the flows for that endpoint need to be compiled.
+        """
         if switch.networks:
             yield Part("shared", (switch.owner,), _shared_flows)
         ageing = {network.tag: network.ageing for network in switch.networks}

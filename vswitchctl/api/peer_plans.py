@@ -1,4 +1,7 @@
-"""Exchange plan requests with other daemons, which receive the change instead of the document if possible."""
+"""Send plan (dry run) requests to the daemons of other hosts, and read their requests.
+
+If possible, a request contains only the changes instead of the complete topology document.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ PeerPlan = list[PlanView] | VswitchctlError
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """The options of a plan, and the function that calculates the change for the other hosts."""
+    """The options of a plan request, and a function that returns the proposed topology."""
 
     propose: Callable[[], Proposal]
     flows: bool = False
@@ -67,8 +70,8 @@ class PeerPlans:
             elif isinstance(plan, list) and host in same_database:
                 plans[host] = [self._with_sources(plan[0])]
             else:
-                # The host has another generation or another database, or the host refuses the topology.
-                # A refusal can name lines of the file only if the host has the document.
+                # The host has a different topology version or database, or has rejected the change.
+                # Send the whole document, so that the host's error messages can include line numbers.
                 refusing_hosts.add(host)
         plans |= _collect({**self._document_replies, **self._send_document(refusing_hosts)})
         return dict(sorted(plans.items()))
@@ -117,7 +120,10 @@ class PeerPlans:
         return PeerRequest(original.path, original.query, "POST", JSON_HEADERS if content else {}, content)
 
     def _with_sources(self, plan: PlanView) -> PlanView:
-        """Add the 'file:line' locations, which are not sent because one new line changes most of them."""
+        """Add the 'file:line' location to each change in another host's plan.
+
+        The other host does not receive the locations, because inserting one line changes most of them.
+        """
         if not self._sources:
             return plan
         changes = tuple(

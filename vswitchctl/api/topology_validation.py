@@ -159,7 +159,7 @@ def _find_policy_errors(document: TopologyDocument, former: Topology) -> tuple[F
 
 
 _check_cached: Final = Latest(check)
-"""Skips all checks, including the flow limits, if the same document has just passed them."""
+"""Calls `check`, unless the same document passed `check` in the previous call."""
 
 _find_errors_cached: Final = Latest(_find_errors)
 """Validates a topology and caches the last result.

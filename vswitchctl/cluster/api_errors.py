@@ -93,7 +93,7 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
     # Treat every HTTP 404 as NotFound, because older daemons may omit the error type.
     if problem.status == 404:
         return NotFound(message, problem.remedy)
-    # An overloaded daemon can read a valid request too late. The client may repeat it (RFC 9110, 15.5.9).
+    # A valid request can time out on an overloaded daemon, so the client may retry (RFC 9110, 15.5.9).
     if problem.status == 408:
         return RetryableError(message, problem.remedy)
     return _ERRORS.get(kind, UserError if problem.status < 500 else InternalError)(message, problem.remedy)

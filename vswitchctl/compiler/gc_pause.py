@@ -28,7 +28,7 @@ LONG = 0.05
 """A function that uses at least this many seconds of CPU time is assumed to have created many objects.
 
 The garbage collector's own counter can miss new objects, because it subtracts the objects that were freed.
-The elapsed time is no measure of the work, because every function is slow on a busy host.
+CPU time is used instead of elapsed time, because every function is slow on a busy host.
 """
 
 

@@ -1,6 +1,7 @@
-"""Reduce the layout to the parts that compile steps need, so that most changes skip most steps.
+"""Build reduced copies of the layout, which is the topology without its ACLs and groups.
 
-Each part is a topology that stays the same object until something in the part changes.
+A compile step that reads a reduced copy does not run again for changes outside that copy. The cache returns
+the same `Topology` object until the contents of the copy change.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def host_layout(layout: Topology, index: NodeIndex, local: Topology, domains: Se
 def routing_layout(items: Items, layout: Topology, index: NodeIndex, links: LinkIndex) -> Topology:
     """Return the switches and uplinks of all hosts, and the endpoints on which routes and NAT depend.
 
-    These endpoints are the next hops, the NAT targets and the possible holders of virtual IPs.
+    These endpoints are the next hops, the NAT targets and all endpoints in networks with virtual IPs.
     """
     names = {*index.infrastructure, *_nat_target_nodes(layout)}
     next_hops = {

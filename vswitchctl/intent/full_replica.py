@@ -26,7 +26,7 @@ LOAD_TIMEOUT = scaled(120.0)
 """The timeout in seconds for loading the whole database, which takes a minute with 1,000 hosts."""
 
 REPLICATION_TIMEOUT = scaled(40.0)
-"""A stored change must reach this host's own replica within this many seconds.
+"""The timeout in seconds for a committed change to appear in this host's copy of the database.
 
 The server sends the change to all hosts, so this replica may get it long after the write was confirmed. The
 command line waits 60 seconds for the reply to a write.

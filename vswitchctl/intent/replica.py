@@ -112,7 +112,7 @@ class Replica:
         return self._intent
 
     def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
-        """For each expected migration, return the resulting topology. Raises InvalidTopology."""
+        """Return the topology as it will be after each expected VM migration. Raises InvalidTopology."""
         self.intent()
         predicted = list[Stored]()
         for entry in self._entries.values():
@@ -150,7 +150,7 @@ class Replica:
         hosts = {entry.part.columns["name"]: self._decoded(entry).hosts for entry in entries}
         if self._claims_were_read:
             self.takeovers.begin_round()
-        # The number of rows is needed because a replaced database loses its rows without any event.
+        # Compare the row count too, because no deletions are reported when the database is replaced.
         inputs = self._idl.member_changes, len(tables[MEMBER].rows), handovers, hosts
         if inputs == self._claim_inputs and self.takeovers.is_idle:
             self._claims_outdated = False
@@ -386,7 +386,7 @@ class _RowRefresher:
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
         children = []
         rows = self.tables[table.name].rows
-        # A table can be empty despite the references, because most replicas receive no claims.
+        # The referenced rows may be missing, because most hosts do not replicate resource reservations.
         for uuid in uuids if rows else ():
             key, child = cached.get(uuid.int, (None, None))
             if (child is None or key in keys) and uuid not in rows:

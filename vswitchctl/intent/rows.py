@@ -52,7 +52,7 @@ ROUTERS = next(held.column for held in TOPOLOGY.holds if held.table is ROUTER)
 RULES = next(held.column for held in ACL.holds if held.table is ACL_RULE)
 INTERFACES = next(held.column for held in NAMESPACE.holds if held.table is INTERFACE)
 NODE_COLUMNS = {held.table.constant["kind"]: held for held in TOPOLOGY.holds if held.attribute == "nodes"}
-"""The column of the database table Topology that lists each kind of node, such as bridges or VMs."""
+"""Maps each kind of node, such as 'bridge', to the column of the Topology table that lists such nodes."""
 
 _EMPTY_VALUES: Mapping[type, Value] = {dict: {}, list: []}
 """All rows share one empty dict and one empty list, because most columns are empty.
@@ -193,7 +193,7 @@ def to_part(
 
 
 def encode_topology(after: Stored) -> Part:
-    """Encode a topology and its allocated numbers, with default sort positions and without claims."""
+    """Convert a topology and its IDs to rows in default order. Omit the rows that reserve resources."""
     topology, home, zones = after.topology, after.home, after.zones
     root = _encode(TOPOLOGY, _Item("", 0, topology), "", after.sources)
     root.columns |= shift_columns("", 0)
@@ -214,7 +214,7 @@ def encode_topology(after: Stored) -> Part:
 
 
 def claim_rows(after: Stored, stored: Mapping[Key, Part]) -> dict[Key, Part]:
-    """Return the rows that reserve a topology's resources, reusing the equal rows of `stored`."""
+    """Return the rows that reserve a topology's devices and IDs. Reuse unchanged rows from `stored`."""
     name, rows, seen = after.topology.name, dict[Key, Part](), dict[str, int]()
     for host, resource, entity in sorted(
         (host or after.home, resource, entity)
@@ -306,7 +306,7 @@ def _interface_numbers(nodes: Mapping[Key, Part], column: str, offset: int) -> d
 
 
 def _merge_numbers(steady: Steady[dict[str, int]], *numbers: dict[str, int]) -> dict[str, int]:
-    """Merge the dictionaries. The result stays the same object until a number changes."""
+    """Merge dictionaries of conntrack zones or meter IDs. Reuse the previous result if it is equal."""
     return steady(reduce(or_, numbers))
 
 

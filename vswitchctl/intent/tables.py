@@ -440,7 +440,7 @@ The list is computed and is not part of the `Topology` model, so the table defin
 """
 
 LINE_SHIFTS, LINE_SHIFTS_REVISION = "line_shifts", "line_shifts_revision"
-"""These columns record which entities have moved in their file. See `line_shifts.py`."""
+"""These columns hold corrections for the line numbers stored in other rows. See `line_shifts.py`."""
 
 TOPOLOGY = Table(
     "Topology",

@@ -85,7 +85,10 @@ class _LiveReadTracker:
 
 
 def _renumbered(proposal: Proposal) -> Stored:
-    """Return the candidate with new IP addresses for the joined VMs whose subnet changes."""
+    """Return the proposed topology, with new IP addresses for VMs whose subnet changes.
+
+    This applies only to VMs that are attached through their libvirt XML instead of the topology file.
+    """
     stored = proposal.stored
     members = renumbered_members(stored, proposal.declared.topology) if stored is not None else ()
     if stored is None or members is stored.members:
@@ -171,15 +174,18 @@ class Planner:
         )
 
     def propose(self, document: TopologyDocument) -> Proposal:
-        """Validate a document, and allocate its addresses and numbers. Raises InvalidTopology or Conflict."""
+        """Validate a topology document, and allocate its addresses and IDs, such as conntrack zones.
+
+        Raises InvalidTopology or Conflict.
+        """
         return self._propose(document, self._read())
 
     def plan_change(self, change: ProposedChange, *, flows: bool = False, impact: bool = False) -> PlanView:
-        """Return this host's part of the plan for a change that another host has validated.
+        """Return what a topology change would do on this host. The sender has already validated it.
 
-        Raises Outdated if this host has another version of the topology than the sender.
+        Raises Outdated if this host and the sending host have different versions of the topology.
         """
-        # This host's own topologies are enough, because the sender has checked the others for conflicts.
+        # Read only this host's topologies. The sender has checked all other topologies for conflicts.
         intent = self._loop.read_intent()
         declared = apply_proposed_change(change, intent, self._loop.host)
         stored = intent[change.name]
@@ -190,7 +196,7 @@ class Planner:
     def _plan_host(
         self, proposal: Proposal, renumbered: Stored, intent: Intent, *, flows: bool, impact: bool
     ) -> PlanView:
-        """Compare a proposal with this host and its remote switches. The comparison also finds drift."""
+        """Compare the proposed topology with the actual state of this host and its remote switches."""
         stored, candidate, declared = proposal.stored, proposal.candidate, self._written_part(proposal)
         with self._loop.paused():
             host = self._read_host()
@@ -213,7 +219,7 @@ class Planner:
         return self._local_parts(topology, self._loop.host, candidate.home)
 
     def _written_part(self, proposal: Proposal) -> Topology:
-        """Return the nodes and links that the document itself places on this host."""
+        """Return this host's nodes and links, without the endpoints that the submitted document omits."""
         local, kept = self._local_part(proposal.declared.topology, proposal.declared), set(proposal.kept)
         if not kept:
             return local

@@ -66,7 +66,7 @@ def refuse_conflicts(
     problems, conflicts = list[str](), defaultdict[str, list[str]](list)
     any_use = taken | underlay_users
     wanted = [
-        # The NIC of a VM can conflict only with another topology.
+        # Check the NICs of VMs only if other topologies have reserved resources that could conflict.
         *((claimed, any_use) for claimed in claims(topology, with_vms=bool(taken))),
         *((claimed, taken) for claimed in underlay_claims(topology)),
     ]
@@ -202,7 +202,7 @@ def _is_foreign(name: str, names: Mapping[str, Owner | None], ovs: ObservedOvs) 
 
 
 def validation_warnings(topology: Topology) -> tuple[str, ...]:
-    """Return the warnings about a topology's declarations, which are the same on all hosts."""
+    """Return the warnings from validating a topology. These warnings are the same on all hosts."""
     return tuple(str(finding) for finding in validate_submitted(topology) if finding.severity == "warning")
 
 

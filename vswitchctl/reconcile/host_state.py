@@ -326,7 +326,7 @@ class HostState:
         return self._with_worker_status(desired, intent)
 
     def prepare_switch_overs(self, intent: Intent, ovs: ObservedOvs, netlink: ObservedNetlink) -> None:
-        """Compile the desired states that the running migrations will lead to, without applying them."""
+        """Precompile the state that this host will need after each running VM migration. Apply nothing."""
         predicted = [
             {**intent, stored.topology.name: stored}
             for stored in PREDICTED_TOPOLOGIES.value_in(self.submitted).objects
@@ -335,7 +335,7 @@ class HostState:
         if not predicted:
             self._prepared.clear()
             return
-        # The current state is kept too, because the compiler's own cache holds only its last result.
+        # Cache the current state too, because the compiler's own cache holds only its last result.
         facts = self._compiler_facts(ovs, netlink)
         self._prepared.prepare(
             [intent, *predicted], facts, lambda version: self._run_compiler(version, facts, ovs, netlink)

@@ -75,7 +75,7 @@ class _MemberLayout:
 class MemberNodes:
     """Adds VMs to a topology if their libvirt XML names one of the topology's networks.
 
-    The added nodes and links are cached, and survive edits of ACLs and groups.
+    The added nodes and links are cached. Editing an ACL or a group does not clear the cache.
     """
 
     def __init__(self) -> None:

@@ -37,8 +37,8 @@ def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
 def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
     """Send several JSON-RPC requests over a new connection, and return their results.
 
-    A rejected request gives a `CallRefused` object as its result. Raises CallFailed if a reply does not
-    arrive within the timeout.
+    If the server rejects a request, the result of that request is a `CallRefused` object. Raises CallFailed
+    if a reply does not arrive within the timeout.
     """
     error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_TIMEOUT_MS)
     if error:

@@ -92,7 +92,7 @@ def compile_changed_services(
 def _network_clients(
     items: Items, topology: Topology, network: str, members: Sequence[Member]
 ) -> tuple[Topology, tuple[Reservation, ...]]:
-    """Return the topology reduced to the nodes of one network, and the reservations of that network."""
+    """Return a copy of the topology with only one network's nodes, and that network's DHCP reservations."""
     part = topology.model_copy(update={"nodes": {name: node for name, _, node in members}})
     entries = []
     for name, interface, node in members if topology.networks[network].dhcp is not None else ():

@@ -53,7 +53,7 @@ class LanEntries:
     """Records which uplink each virtual switch of a topology uses to reach a physical LAN."""
 
     def __init__(self, stored: Stored, previous: LanEntries | None = None) -> None:
-        """Find the uplinks. The result of `previous` is reused if only endpoints have changed."""
+        """Find each switch's uplinks, or reuse the uplinks from `previous` if only endpoints changed."""
         self._topology = stored.topology
         self.stored = stored
         self._find: InfrastructureCache[frozenset[LanEntry]] = (

@@ -42,7 +42,7 @@ def zones_with_nat(intent: Intent, host: str) -> set[int]:
 
 
 def _usable_zones(stored: Stored, host: str) -> list[int]:
-    """Return the zones of a topology, except for the zones of endpoints that can never be on this host."""
+    """Return a topology's conntrack zones. Skip the endpoints that can never run on this host."""
     nodes, local_nodes = stored.topology.nodes, nodes_at(stored, host)
     return [
         zone

@@ -1,4 +1,7 @@
-"""Run the layout checks on only the part of a topology that differs from the last valid topology."""
+"""Speed up validation by skipping the VMs and namespaces that a change cannot affect.
+
+This applies to the layout checks, which are the checks that do not read ACLs or groups.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,10 @@ class _ValidLayout(NamedTuple):
 
 
 class ChangedLayoutCheck:
-    """Wraps the layout checks, and yields the same issues with less work. Any thread may call the wrapper.
+    """Validates a topology without its unaffected endpoints, if possible. This class is thread-safe.
 
-    If the affected part has other issues than the last valid topology, the whole topology is checked. Every
-    message therefore comes from a complete check.
+    If the errors and warnings differ from the result for the last valid topology, the whole topology is
+    checked. Every reported message therefore comes from a check of a whole topology.
     """
 
     def __init__(self, check: Check) -> None:
@@ -57,7 +60,8 @@ class ChangedLayoutCheck:
         if is_unchanged and list(before.nodes) == list(after.nodes) and before.links == after.links:
             return True
         paths = [issue.path for issue in last.warnings]
-        # A warning about a whole network lists its endpoints, and a link is identified by its position.
+        # Warnings about networks and links need the whole topology. Omitting endpoints would change the
+        # endpoint lists and the link indexes in these warnings.
         if any(path[:1] == ("links",) or (path[:1] != ("nodes",) and len(path) <= 2) for path in paths):
             return False
         part = find_affected_part(last.endpoints, new, {str(path[1]) for path in paths if path[0] == "nodes"})

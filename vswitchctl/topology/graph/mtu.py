@@ -160,7 +160,7 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
 
 
 _LAST_TUNNELS: Final = Recent(_find_tunnels, lambda topology: (*layout_parts(topology), topology.networks))
-"""Caches the last result of `_find_tunnels`, because both device setup and flow generation need it."""
+"""Caches recent results of `_find_tunnels`, because both device setup and flow generation need them."""
 
 
 def _compute_path_mtus(topology: Topology, tunnels: _Tunnels | None) -> Mapping[str, int]:

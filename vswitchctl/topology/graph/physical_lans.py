@@ -61,7 +61,10 @@ def networks_of(uplink: Uplink) -> Collection[str]:
 
 
 def split_forest_at_lans(forest: nx.Graph) -> Mapping[str, int]:
-    """Split the spanning forest at its physical LANs, and map each switch to the number of its part."""
+    """Find which switches stay connected if the physical LANs are removed from the spanning trees.
+
+    Return an index for each switch. Switches that stay connected to each other have the same index.
+    """
     without_lans = forest.subgraph([name for name in forest if not is_lan(name)])
     import networkx as nx
 

@@ -121,8 +121,8 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
 def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
     """Follow the recorded migrations of a VM or namespace, and return its current host.
 
-    The topology file places it on the host `home` and the bridge `base`. Migrations from hosts on which it
-    never ran are ignored.
+    `home` and `base` are the node's host and bridge according to the topology file. A migration is ignored if
+    the node never ran on the migration's source host.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
     visited_hosts = {home}

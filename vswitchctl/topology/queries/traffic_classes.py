@@ -132,7 +132,7 @@ def spans(ports: Iterable[int | str]) -> frozenset[Span]:
 
 
 def _port_classes(word: str, rules: Iterable[Rule]) -> Iterator[tuple[str, int, tuple[Span, ...]]]:
-    """Split the port numbers into groups that the ACL rules treat alike.
+    """Group the transport-layer ports so that all ports in a group match the same ACL rules.
 
     Yield (name, sample port, port ranges) for each group. Ports that no rule mentions form the last group.
     """
