@@ -17,9 +17,10 @@ from fastapi import Depends, Request
 from pydantic import ValidationError
 
 from vswitchctl.api.dependencies import caller_of
-from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER, Reply
+from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.errors import InternalError, NotFound, UserError, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest, StoredHost
+from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import Counted, OnHost, View
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled

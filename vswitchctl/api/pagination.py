@@ -22,8 +22,8 @@ from vswitchctl.api.dependencies import FOR_TENANTS, InventoryDep, TenantDep
 from vswitchctl.api.dependencies import in_thread as thread
 from vswitchctl.api.fan_out import UNREACHABLE_HEADER_SCHEMA, Elsewhere, unreachable
 from vswitchctl.api.tenant_scope import TenantScope
-from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.errors import NotFound, UserError, VswitchctlError
+from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import OnHost, View
 
 NDJSON: Final = "application/x-ndjson"

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import IO, Any, Final, Protocol, TypeVar
+from typing import IO, Any, Protocol, TypeVar
 
 from pydantic import ValidationError
 
@@ -21,6 +21,7 @@ from vswitchctl.errors import (
     UserError,
     VswitchctlError,
 )
+from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import Problem
 
 _ERRORS: dict[str, type[VswitchctlError]] = {
@@ -34,12 +35,6 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
     "too-many-requests": RetryableError,
     "internal-error": InternalError,
 }
-
-UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
-"""The HTTP header that names the unreachable hosts when a response combines data from several hosts.
-
-The value is a structured list (RFC 9651) of host names, each with a `reason` parameter.
-"""
 
 E = TypeVar("E", bound=BaseException)
 

@@ -16,8 +16,8 @@ from vswitchctl.api.flow_pages import Cursor, flows_of_hosts, place_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import LINK_HEADER_SCHEMA, MAX_PAGE_SIZE, array, chunks, next_link, wants_lines
 from vswitchctl.api.roles import access
-from vswitchctl.cluster.api_errors import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.errors import UserError
+from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.topology.similar_names import suggest_name

@@ -19,6 +19,7 @@ from urllib.parse import urlencode
 
 from vswitchctl.cli.common.http_connection import ConnectError, Connections, Response
 from vswitchctl.errors import InternalError, Unreachable, UserError, VswitchctlError
+from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.plurals import counted
 from vswitchctl.time_scale import scaled
 
@@ -114,7 +115,7 @@ class Transport:
 
         If the reply lists unreachable hosts, record them so that the CLI can report them later.
         """
-        if self._missing is not None:
+        if self._missing is not None and UNREACHABLE_HOSTS_HEADER in response.headers:
             from vswitchctl.cluster.api_errors import unreachable_hosts
 
             self._missing.update(unreachable_hosts(response))

@@ -1,4 +1,4 @@
-"""The identity of the current API caller, and the API limits shared by the daemon and clients."""
+"""The identity of the current API caller, and the limits and headers shared by the daemon and clients."""
 
 from __future__ import annotations
 
@@ -15,4 +15,10 @@ MAX_WRITE_WAIT: Final = 3600.0
 """The maximum value of the `wait` parameter of an API write request, in seconds.
 
 The environment variable VSWITCHCTL_TIME_SCALE, which scales timeouts, does not affect this limit.
+"""
+
+UNREACHABLE_HOSTS_HEADER: Final = "Unreachable-Hosts"
+"""The HTTP header that names the unreachable hosts when a response combines data from several hosts.
+
+The value is a structured list (RFC 9651) of host names, each with a `reason` parameter.
 """
