@@ -483,8 +483,15 @@ MEMBER = "Member"
 """The table of the VM NICs that users attached to a network in libvirt. See `member_rows.py`."""
 MIGRATION, DEPARTURE = "Migration", "Departure"
 """Each host records incoming migrations in table Migration and outgoing migrations in table Departure."""
+TUNNEL_KEY = "Tunnel_Key"
+"""Each host publishes its public WireGuard key in this table."""
+MIGRATION_GRANT = "Migration_Grant"
+"""Only members can write this table, so a row proves that a member has requested a migration."""
+CLUSTER_RECORD = "Cluster_Record"
+"""The table of the hosts, invitations and CA certificates that the `cluster` commands manage."""
 HOST_REPORT_TABLES: Final = {
     HOST: "name",
+    TUNNEL_KEY: "host",
     **dict.fromkeys((APPLIED, FAILED_TUNNEL, MOVE, ARRIVAL, MEMBER, MIGRATION, DEPARTURE), "host"),
 }
 """Maps each table in which hosts report their own state to the column that contains the host's name."""
@@ -502,5 +509,8 @@ HISTORY = "History"
 GENERATION = "Generation"
 CONFIRMATION = "Confirmation"
 """Table Confirmation lists the topology changes that are rolled back unless the user confirms them."""
-NON_INTENT_TABLES = STATUS_TABLES | {HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL}
+NON_INTENT_TABLES = STATUS_TABLES | {
+    *(HISTORY, GENERATION, CONFIRMATION, MIGRATION, DEPARTURE, ARRIVAL),
+    *(TUNNEL_KEY, MIGRATION_GRANT, CLUSTER_RECORD),
+}
 """The tables that can change without affecting the configuration of any topology."""

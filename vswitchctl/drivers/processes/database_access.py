@@ -13,6 +13,7 @@ HOST_ROLE: Final = "host"
 
 HOST_MAY_WRITE: Final = {
     "Host": "name",
+    "Tunnel_Key": "host",
     **dict.fromkeys(
         ("Applied", "Failed_Tunnel", "Move", "Arrival", "Member", "Migration", "Departure"), "host"
     ),
