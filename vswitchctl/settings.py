@@ -301,6 +301,21 @@ class Settings(BaseModel):
         return tuple(uri for uri in self.libvirt_uris.split() if uri != "none")
 
     @property
+    def database_servers_file(self) -> Path:
+        """Return the file in which the daemon of a cluster host saves the addresses of the database."""
+        return self.state_dir / "intent.servers"
+
+    def database_remote(self) -> str:
+        """Return the current address of the intent database.
+
+        The members of a cluster change automatically, so their saved addresses override `intent_remote`.
+        """
+        try:
+            return self.database_servers_file.read_text(encoding="utf-8").strip()
+        except (FileNotFoundError, NotADirectoryError, PermissionError):  # Only root can use the database.
+            return self.intent_remote
+
+    @property
     def private_intent_remote(self) -> str:
         """Return the address of the local topology database that `vswitchctl up` starts by default."""
         return f"{UNIX}{self.run_dir / 'intent.sock'}"

@@ -37,7 +37,7 @@ def main(version: str) -> int:
     try:
         config_file.load(os.environ)
         settings = Settings()
-        database = IntentDatabase(settings.intent_remote, host=settings.host, pki_dir=settings.pki_dir)
+        database = IntentDatabase(settings.database_remote(), host=settings.host, pki_dir=settings.pki_dir)
         with closing(database):
             topologies = database.read()
     except (VswitchctlError, ValidationError, OSError) as error:

@@ -231,7 +231,7 @@ class Cluster:
     @property
     def here(self) -> bool:
         """Check whether this host serves the database, either standalone or as a cluster member."""
-        private = self._settings.intent_remote == self._settings.private_intent_remote
+        private = self._settings.database_remote() == self._settings.private_intent_remote
         return private or self._server.clustered
 
     def _check_log(self) -> None:
@@ -246,7 +246,7 @@ class Cluster:
         identity = Identity(self._settings.pki_dir)
         try:
             with identity.shown():
-                served = find_served(self._settings.intent_remote, DATABASE, self._seconds)
+                served = find_served(self._settings.database_remote(), DATABASE, self._seconds)
         except Unreachable as error:
             reason, remedy = (
                 error.message,

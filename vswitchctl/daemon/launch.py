@@ -79,7 +79,7 @@ def up(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     if embedded.serves_intent:
         tell(_start_sentence("the intent database", was_running=initial_pids["intent"] is not None))
     else:
-        tell(f"The daemon uses the intent database at {settings.intent_remote}.")
+        tell(f"The daemon uses the intent database at {settings.database_remote()}.")
     if system_ovs_running(settings):
         report("Open vSwitch of the system is running; using it")
         tell("The system's Open vSwitch is running, and vswitchctl uses it.")

@@ -215,7 +215,7 @@ def _create_standalone_sources(settings: Settings, stack: ExitStack) -> FactSour
 
     def intent() -> Intent:
         store = IntentDatabase(
-            settings.intent_remote, host=settings.host, timeout=DATABASE_TIMEOUT, pki_dir=settings.pki_dir
+            settings.database_remote(), host=settings.host, timeout=DATABASE_TIMEOUT, pki_dir=settings.pki_dir
         )
         stack.callback(store.close)
         return store.read()
@@ -314,7 +314,7 @@ def _ping_sizes(intent: Intent, host: str) -> dict[str, int]:
 
 def database_facts(settings: Settings) -> DatabaseFacts:
     """Return the configuration database's status, and the schema version that vswitchctl expects."""
-    remote = settings.intent_remote
+    remote = settings.database_remote()
     expected_version = json.loads(schema_path().read_text(encoding="utf-8"))["version"]
     try:
         cluster = Cluster(settings, DATABASE_TIMEOUT).status()
@@ -365,8 +365,8 @@ def _read_file_facts(settings: Settings) -> Iterator[FileFact]:
     for path in (settings.run_dir, settings.state_dir):
         yield file_fact(path, "directory")
     sockets = [settings.api_socket, settings.run_dir / "intent.ctl"]
-    if settings.intent_remote.startswith(UNIX):
-        sockets.append(Path(settings.intent_remote.removeprefix(UNIX)))
+    if settings.database_remote().startswith(UNIX):
+        sockets.append(Path(settings.database_remote().removeprefix(UNIX)))
     databases = [settings.state_dir / "intent.db"]
     if settings.ovs_remote == settings.private_ovs_remote:
         yield file_fact(ovs, "directory")

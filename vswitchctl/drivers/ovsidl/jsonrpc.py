@@ -11,6 +11,7 @@ from __future__ import annotations
 import codecs
 import errno
 import json
+import random
 from collections import deque
 from collections.abc import Callable
 from typing import Any
@@ -132,6 +133,13 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
 
     locate: Callable[[], str] | None = None
     """An optional function that looks up the server's address before each connection attempt."""
+
+    def replace_remotes(self, remotes: list[str]) -> None:
+        """Use other servers from now on. The connection stays open if its server is among `remotes`."""
+        self.remotes, self.next_remote = random.sample(remotes, len(remotes)), 0
+        if self.get_name() not in remotes:
+            self.reset_backoff()
+            self.force_reconnect()
 
     def pick_remote(self) -> None:
         if self.locate is not None:

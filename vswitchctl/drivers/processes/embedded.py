@@ -83,13 +83,13 @@ class Embedded:
     @property
     def serves_intent(self) -> bool:
         """Return whether this host runs an ovsdb-server for vswitchctl's own database."""
-        return self._settings.intent_remote == self._settings.private_intent_remote or self._intent.clustered
+        return self._settings.database_remote() == self._settings.private_intent_remote or self._intent.clustered
 
     @property
     def intent_is_private(self) -> bool:
         """Return whether this host stores its topologies in a local database that is not clustered."""
         return (
-            self._settings.intent_remote == self._settings.private_intent_remote
+            self._settings.database_remote() == self._settings.private_intent_remote
             and not self._intent.clustered
         )
 
