@@ -59,7 +59,8 @@ def run(settings: Settings, switch: Switch) -> None:
         notifier, instruments, recorder = ChangeNotifier(), switch.instruments, switch.recorder
         connect = partial(
             IntentDatabase,
-            settings.intent_remote,
+            settings.database_remote(),
+            locate_servers=settings.database_remote if settings.peer_listen else None,
             host=settings.host,
             address=peer_address(settings.peer_listen) if settings.peer_listen else "",
             on_transaction=instruments.intent_transaction,
@@ -129,7 +130,7 @@ def _supervise_database(settings: Settings, embedded: Embedded, stack: ExitStack
     If `vswitchctl up` started the daemon, a separate process performs the restarts.
     """
     log = RestartLog(settings.run_dir)
-    if embedded.serves_intent and not started_by_up():
+    if (embedded.serves_intent or settings.peer_listen) and not started_by_up():
         stack.enter_context(closing(Supervisor(embedded.intent_servers(), log))).start()
     return log
 

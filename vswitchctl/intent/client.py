@@ -12,6 +12,7 @@ from pathlib import Path
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, TransactionCallback
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.tables import CLUSTER_RECORD
 from vswitchctl.time_scale import scaled
 
 DATABASE_TIMEOUT = scaled(5.0)
@@ -36,6 +37,7 @@ class IntentClient:
         on_transaction: TransactionCallback | None = None,
         pki_dir: Path | None = None,
         only_own: bool = False,
+        locate_servers: Callable[[], str] | None = None,
     ) -> None:
         """Start connecting to the database in the background.
 
@@ -49,6 +51,7 @@ class IntentClient:
         - `on_arrivals` is called when the reports of incoming VM migrations change. No recompilation is
           needed.
         - `on_transaction` is called in the caller's thread after each transaction.
+        - `locate_servers` returns the current value of `remote`, which changes with the cluster's members.
 
         `on_change` and `on_arrivals` run in the connection's thread. They must return immediately, and must
         not write to the database.
@@ -59,6 +62,7 @@ class IntentClient:
         self.host = host or socket.gethostname()
         self._address = address
         replica = IntentIdl(remote, Identity(pki_dir), self.host if only_own else "")
+        replica.locate_servers = locate_servers
         self._connection = IntentConnection(replica, timeout, on_change, on_arrivals)
         if on_transaction is not None:
             self._connection.on_transaction = on_transaction
@@ -109,6 +113,12 @@ class IntentClient:
         """Return whether the client has no connection to an up-to-date database server."""
         replica = self._connection.idl
         return not (self.connected or (replica.half and replica.is_connected()))
+
+    def cluster_record(self) -> str:
+        """Return the record of the cluster's members and CAs as JSON, or '' if there is no such record."""
+        with self._connection.lock:
+            rows = self._connection.idl.tables[CLUSTER_RECORD].rows.values()
+            return next((str(row.record) for row in rows if row.kind == "cluster"), "")
 
     def wait_loaded(self, seconds: float) -> None:
         """Wait at most `seconds` for the replica to be loaded for the first time."""

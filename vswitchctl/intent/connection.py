@@ -81,6 +81,7 @@ class IntentIdl(ReplicaIdl):
         if self._session.get_num_of_remotes() > 1:
             self._session.reconnect.set_probe_interval(PROBE_INTERVAL_MS)
         self.remote = remote
+        self.locate_servers: Callable[[], str] | None = None
         self.without_majority = False
         self.touched: dict[Any, set[str] | None] = {}
         self.unread = True
@@ -123,6 +124,7 @@ class IntentIdl(ReplicaIdl):
         The reconnect delay is reset while the replica is up to date. If the server fails, the client
         therefore tries the next server immediately.
         """
+        self._follow_servers()
         changed = super().run()
         self._follow_cluster()
         if self.state == idl.Idl.IDL_S_MONITORING:
@@ -137,6 +139,14 @@ class IntentIdl(ReplicaIdl):
                 row.name == DATABASE and row.model == idl.CLUSTERED and not row.connected for row in rows
             )
         return changed
+
+    def _follow_servers(self) -> None:
+        """Switch to the current database servers after the members of the cluster have changed."""
+        if self.locate_servers is not None and (remote := self.locate_servers()) != self.remote:
+            self.remote = remote
+            interval = PROBE_INTERVAL_MS if "," in remote else 5 * PROBE_INTERVAL_MS
+            self._session.reconnect.set_probe_interval(0 if remote.startswith(UNIX) else interval)
+            self._session.replace_remotes(remote.split(","))
 
     def _follow_cluster(self) -> None:
         """Reset the minimum Raft log index if the server belongs to a different cluster than before.
@@ -189,7 +199,6 @@ class IntentConnection(Client):
         on_arrivals: Callable[[], None] | None = None,
     ) -> None:
         super().__init__(replica, timeout, "the intent database")
-        self.remote = replica.remote
         self.on_transaction: TransactionCallback = lambda seconds, done: None
         self.on_change = on_change
         self.on_arrivals = on_arrivals
@@ -198,6 +207,10 @@ class IntentConnection(Client):
         self.on_tokens: Callable[[], None] | None = None
         self.on_lost_report: Callable[[], None] | None = None
         self.start()
+
+    @property
+    def remote(self) -> str:
+        return str(self.idl.remote)
 
     def execute(self, command: IntentCommand) -> Any:
         """Run a command as one transaction, and return the command's result.

@@ -18,6 +18,7 @@ from vswitchctl.intent.tables import (
     APPLIED,
     ARRIVAL,
     CLAIM,
+    CLUSTER_RECORD,
     DEPARTURE,
     FAILED_TUNNEL,
     GENERATION,
@@ -77,6 +78,7 @@ def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, C
     relevant_reports: Condition = [*own_reports, *(["topology", "==", name] for name in names)]
     return {
         TOPOLOGY.name: [["on", "includes", host], ["on", "==", ["set", []]]],
+        CLUSTER_RECORD: [["kind", "==", "cluster"], ["name", "==", host]],
         APPLIED: own_reports,
         MIGRATION: own_reports,
         DEPARTURE: own_reports,
