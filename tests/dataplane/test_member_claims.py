@@ -17,10 +17,13 @@ from tests.support.database.clients import SECONDS, Client
 from tests.support.database.cluster_hosts import Site
 from tests.support.database.member_hosts import DOMAIN, MAC, MemberHost
 from tests.support.switch.instances import run
+from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.doctor import member_findings
+from vswitchctl.features.recovery.dead_hosts import Verdict
+from vswitchctl.features.recovery.release import release_vm
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.members import JoiningNic
-from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 from vswitchctl.topology.load import load_text
 
 TOPOLOGY = """
@@ -65,6 +68,7 @@ class Cluster:
     certificates: dict[str, Path]
     hosts: dict[str, MemberHost]
     connect: Callable[[str], Client]
+    member: Client
 
     def transact(self, host: str, *operations: dict[str, Any]) -> list[dict[str, Any]]:
         """Send operations with the certificate of a host, as a thief would."""
@@ -139,7 +143,7 @@ def cluster(site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iter
         operator.write(load_text(TOPOLOGY).require(), {})
         hosts = {name: MemberHost(name, connect(name)) for name in names}
         hosts["hv3"].set_state("running")
-        made = Cluster(site, certificates, hosts, connect)
+        made = Cluster(site, certificates, hosts, connect, operator)
         made.settle()
         yield made
         wipe = [{"op": "delete", "table": table, "where": []} for table in ("Member", "Move")]
@@ -182,11 +186,11 @@ def test_a_certificate_cannot_delete_or_replace_the_rows_of_another_host(cluster
 
 
 def test_a_daemon_cannot_take_a_vm_from_a_host_that_is_alive(cluster: Cluster) -> None:
-    """hv1 runs a copy of the VM and gets no reply from hv3, so hv1 claims that hv3 has failed."""
+    """hv1 runs a copy of the VM and gets no reply from hv3, so hv1 claims the VM as release 0.6.0 does."""
     before = cluster.everywhere()
-    cluster.hosts["hv1"].store.report_members([JoiningNic("site", "web", "", DOMAIN, "vm1", MAC)])
+    cluster.forge("hv1", since=1)
+    cluster.catch_up(cluster.hosts["hv1"].store)
     cluster.hosts["hv1"].set_state("running")
-    cluster.hosts["hv1"].dead.add("hv3")
     for _ in range(2):
         cluster.hosts["hv1"].report()
     cluster.settle("hv3")
@@ -199,13 +203,85 @@ def test_a_daemon_cannot_take_a_vm_from_a_host_that_is_alive(cluster: Cluster) -
     )
 
 
-def test_a_vm_is_recovered_after_the_loss_of_its_host(
+@pytest.mark.default
+def test_the_cluster_reassigns_a_vm_and_its_old_host_does_not_get_it_back(cluster: Cluster) -> None:
+    before, new_host = cluster.everywhere()[0], cluster.hosts["hv2"]
+    arrival = Arrival("hv2", "site", "vm1", ported=False, running=True)
+    new_host.store.report_guests([], [arrival])
+    cluster.catch_up(cluster.member)
+    assert not cluster.member.reassign_vm(arrival, "hv3"), "hv2 has not copied the addresses yet"
+    new_host.set_state("running")
+    cluster.settle("hv2")
+    cluster.catch_up(cluster.member)
+    assert not cluster.member.reassign_vm(arrival, "hv1"), "the VM does not belong to hv1"
+    assert cluster.member.reassign_vm(arrival, "hv3")
+    new_host.store.report_guests([], [])
+    recovered = [("hv2", DOMAIN, before[2], ["br2"], before[4])] * 3
+    assert cluster.everywhere() == recovered
+    assert {row["host"] for row in cluster.rows()} == {"hv2"}
+    cluster.settle()  # hv3 is back, and still runs the VM.
+    assert cluster.everywhere() == recovered
+
+
+def test_a_certificate_cannot_write_in_the_name_of_the_cluster(cluster: Cluster) -> None:
+    move = Move(CLUSTER, "site", "vm1", 1, "hv1", "br3")._asdict()
+    without_host = {column: value for column, value in move.items() if column != "host"}
+    for row in (move, without_host):
+        (reply, *_) = cluster.transact("hv1", {"op": "insert", "table": "Move", "row": row})
+        assert reply["error"] == "permission error"
+
+
+@pytest.mark.parametrize("is_waiting", [True, False], ids=["rebuilt first", "released first"])
+def test_the_address_of_a_released_nic_stays_with_its_mac(cluster: Cluster, is_waiting: bool) -> None:
+    """The lost VM has an address that the allocator would not choose for its MAC address."""
+    store, address = cluster.hosts["hv2"].store, "10.1.0.7/24"
+    update = {"op": "update", "table": "Member", "where": [["mac", "==", MAC]], "row": {"ip": address}}
+    run("ovsdb-client", "transact", cluster.site.members[0].remote, json.dumps(["vswitchctl", update]))
+    cluster.settle()
+    rebuilt = [JoiningNic("site", "web", "", "uuid-2", "vm1", MAC)]
+    if is_waiting:
+        store.report_members(rebuilt)
+        cluster.catch_up(store)
+        assert f"vswitchctl vm release {DOMAIN}" in store.read()["site"].refused["nodes/vm1-shop"]
+    cluster.catch_up(cluster.member)
+    with pytest.raises(Conflict, match="its host hv3 is not dead"):
+        release_vm(cluster.member, lambda _: Verdict(False, ""), "vm1")
+    with pytest.raises(NotFound):
+        release_vm(cluster.member, lambda _: Verdict(True, ""), "vm9")
+    assert release_vm(cluster.member, lambda host: Verdict(host == "hv3", ""), "vm1").uuid == DOMAIN
+    cluster.member.prune_recoveries()
+    cluster.catch_up(store)
+    store.report_members(rebuilt)
+    cluster.settle("hv3")  # The lost host returns after all.
+    host, domain, interfaces, *_ = cluster.everywhere()[0]
+    assert (host, domain, interfaces[MAC].ip) == ("hv2", "uuid-2", (address,))
+    cluster.catch_up(cluster.member)
+    cluster.member.prune_recoveries()
+    until(lambda: CLUSTER not in {row["host"] for row in cluster.rows()}, "the reservation is deleted")
+
+
+def test_a_released_address_is_given_to_another_mac_last(cluster: Cluster) -> None:
+    store, (released,) = cluster.hosts["hv2"].store, cluster.everywhere()[0][2][MAC].ip
+    cluster.catch_up(cluster.member)
+    release_vm(cluster.member, lambda _: Verdict(True, ""), DOMAIN)
+    nics = [
+        JoiningNic("site", "web", "", f"new-{n}", f"new{n}", f"52:54:00:00:01:{n:02x}") for n in range(254)
+    ]
+    for count in (253, 254):
+        cluster.catch_up(store)
+        store.report_members(nics[:count])
+        cluster.catch_up(store)
+        addresses = {member.ip for member in store.read()["site"].members} - {""}
+        assert (len(addresses), released in addresses) == (count, count == 254)
+
+
+def test_an_older_release_recovers_a_vm_after_the_loss_of_its_host(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shorten_takeovers(monkeypatch, 1.0)
     interfaces = cluster.everywhere()[0][2]
     cluster.hosts["hv2"].set_state("running")
-    cluster.hosts["hv2"].dead.add("hv3")
+    cluster.forge("hv2", since=1)
     cluster.settle("hv2")
     until(lambda: [nic[0] for nic in cluster.everywhere()] == ["hv2"] * 3, "the takeover takes effect")
     recovered = cluster.everywhere()

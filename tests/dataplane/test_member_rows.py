@@ -21,6 +21,7 @@ from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.intent import PolicyChange
 from vswitchctl.model.state.members import JoiningNic
+from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.topology import Topology, Vm
 from vswitchctl.topology.load import load_text
 
@@ -177,12 +178,13 @@ def test_a_machine_has_its_network_where_it_is_started(
     first.look(active=False)
     until(lambda: place() == ("hv2", address))
 
-    first.answers = lambda _: True
     first.look(active=True)  # and hv2, which has had a power cut, reports nothing any more
     until(lambda: len(other.read()["site"].members) == 2)
     first.look(active=True)
     assert place() == ("hv2", address)
-    first.answers = lambda _: False
+    arrival = Arrival("hv1", "site", "vm1", ported=False, running=True)
+    one.report_guests([], [arrival])
+    assert one.reassign_vm(arrival, "hv2")
     first.look(active=True)
     until(lambda: place() == ("hv1", address))
 
@@ -214,7 +216,7 @@ class Here(Membership):
     """The reports of a host with one domain."""
 
     def __init__(self, host: str, database: IntentDatabase) -> None:
-        super().__init__(host, database, SimpleNamespace(domains=self), Journal().record, lambda _: False)
+        super().__init__(host, database, SimpleNamespace(domains=self), Journal().record)
         self.migrated = False
 
     def look(self, *, active: bool) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from vswitchctl.model.topology import PortGroup
-from vswitchctl.model.views import objects
+from vswitchctl.model.views import objects, recovery
 from vswitchctl.model.views.common import Status, View
 
 MAC: Final = "02:f7:6b:a0:cd:0e"
@@ -46,5 +46,10 @@ OBJECT_EXAMPLES: Final[tuple[View, ...]] = (
         topology="web", network="red-web", number=2, subnet="10.1.0.0/24", address="10.1.0.11",
         kind="namespace", holder="web1:eth0", entity="interfaces/web1:eth0",
         mac=MAC, host="hv1", source="web.yaml:9",
+    ),
+    recovery.LivenessView(name="hv3", seen=True, evidence="the host's daemon replies"),
+    recovery.ReleaseView(
+        domain="web1", uuid="7b1f6c0e-3a52-4c8e-9d41-5f0a2e6b8c17",
+        nics=(recovery.ReleasedNic(topology="web", network="red-web", mac=MAC, addresses=("10.1.0.11/24",)),),
     ),
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""The `vm` commands, which list the VMs and attach or detach their NICs."""
+"""The `vm` commands, which list the VMs and attach, detach or release their NICs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 VM_COLUMNS = ("DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY")
 NETWORK_COLUMNS = ("NAME", "ACTIVE", "FORWARD", "BRIDGE", "KIND", "PORT GROUPS", "TOPOLOGY")
 
-vm_app = typer.Typer(help="List the VMs, and attach or detach their NICs.")
+vm_app = typer.Typer(help="List the VMs, and attach, detach or release their NICs.")
 
 DomainArgument = Annotated[
     str, typer.Argument(metavar="DOMAIN", help="The name or UUID of the VM in libvirt.")
@@ -189,3 +189,22 @@ def detach(
         print_json({"detaching": mac, "domain": domain})
     else:
         print_text(f"asked VM {domain} to release NIC {mac}")
+
+
+@vm_app.command("release")
+def release(ctx: typer.Context, domain: DomainArgument, json: JsonOption = False) -> None:
+    """Release the NICs of a VM that was lost with its host.
+
+    A new VM with the same MAC address then gets the same IP addresses. Run this command on a member of the
+    database cluster. The command is refused unless the VM's host is dead.
+    """
+    from vswitchctl.model.views.recovery import ReleaseView
+
+    with context.client(ctx) as client:
+        view = client.one("POST", f"/vms/{quote_name(domain)}/release", ReleaseView)
+    if json:
+        print_json(view)
+        return
+    for nic in view.nics:
+        addresses = f" The MAC address keeps {', '.join(nic.addresses)}." if nic.addresses else ""
+        print_text(f"Released NIC {nic.mac} of VM {view.domain} in network {nic.network}.{addresses}")

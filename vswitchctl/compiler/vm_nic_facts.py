@@ -14,6 +14,7 @@ from vswitchctl.model.state.domains import (
     ObservedDomains,
     Vif,
     VifKey,
+    VmAdmission,
     VmFacts,
 )
 from vswitchctl.model.state.members import is_ours, libvirt_name
@@ -30,7 +31,9 @@ BYPASS_REMEDY = (
 """This remedy is shown if ACLs or rate limits cannot be enforced because a NIC bypasses the switch."""
 
 
-def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:
+def vm_facts(
+    domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOvs, admission: VmAdmission | None = None
+) -> VmFacts:
     """Collect the current state of the VMs and their NICs for the compiler.
 
     While libvirt does not reply, each NIC keeps its last known location as long as its TAP device exists. If
@@ -53,7 +56,15 @@ def vm_facts(domains: ObservedDomains, netlink: ObservedNetlink, ovs: ObservedOv
     identifiers = frozenset(names) | {domain.uuid for domain in domains.domains}
     problems = {name: domain.problem for domain in unread for name in (domain.name, domain.uuid)}
     held = locator.held(libvirt_errors or next(iter(problems.values()))) if libvirt_errors or problems else {}
-    return VmFacts(vifs, identifiers, libvirt_errors, held, problems, _domains_by_mac(domains))
+    return VmFacts(
+        vifs,
+        identifiers,
+        libvirt_errors,
+        held,
+        problems,
+        _domains_by_mac(domains),
+        admission or VmAdmission(),
+    )
 
 
 def _domains_by_mac(domains: ObservedDomains) -> Mapping[str, str]:
@@ -244,6 +255,7 @@ class _NicLocator:
             alone=self._is_alone(domain, interface),
             ours=marks is not None or domain.migration == "in" or self._is_taken(device),
             network=interface.source if interface.type == "network" else "",
+            unplugged=marks is None and domain.migration != "in" and self._is_taken(device),
         )
 
     def _original_bridge(self, interface: DomainInterface) -> str:

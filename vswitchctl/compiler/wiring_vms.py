@@ -92,6 +92,12 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
             # libvirt has changed the NIC's network. Disconnect the NIC until the topology is updated.
             builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
             vif = replace(vif, status="pending", reason="libvirt has moved the NIC to another network")
+        elif refusal := _find_refusal(builder, end, vif, bridge):
+            # Keep the TAP device out of libvirt's Linux bridge, which may lead to the LAN.
+            builder.netlink.taps[vif.device] = TapSpec(owner, _bridge_after_release(vif, ""))
+            if end in builder.coming:
+                continue
+            vif = replace(vif, status="pending", reason=refusal)
         elif vif.device and not in_linux:
             marks = VifMarks(vif.interface_id, mac, vif.vm, node.domain, vif.ovs_bridge)
             port, master = vif.device, ""
@@ -104,6 +110,13 @@ def _add_tap(builder: WiringBuilder, link: Link, owner: Owner) -> None:
         elif vif.device:
             vif = _tap_in_linux_bridge(builder, vif, bridge, owner)
         _record_nic_status(builder, end, owner, vif, lost)
+
+
+def _find_refusal(builder: WiringBuilder, end: str, vif: Vif, bridge: str) -> str:
+    """Return the reason why a NIC must stay unplugged, or '' if the NIC may be plugged."""
+    if not vif.device or vif.master == bridge:  # A NIC that is already in its Linux bridge stays there.
+        return ""
+    return builder.facts.vms.admission.refusal(vif, is_assigned_here=end not in builder.coming)
 
 
 def _describe_lost_protection(builder: WiringBuilder, end: str, vif: Vif) -> str:

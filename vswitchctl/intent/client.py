@@ -10,8 +10,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from vswitchctl.drivers.ovsidl import Identity
+from vswitchctl.errors import InvalidTopology
 from vswitchctl.intent.connection import IntentConnection, IntentIdl, TransactionCallback
 from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.saved_rows import RowFile
 from vswitchctl.intent.tables import CLUSTER_RECORD
 from vswitchctl.time_scale import scaled
 
@@ -125,6 +127,47 @@ class IntentClient:
         with self._connection.updated:
             self._connection.updated.wait_for(self._connection.idl.has_ever_connected, seconds)
 
+    def watch_unsaved(self, changed: Callable[[], None]) -> None:
+        """Set the function to call when `save` has work to do. The function must return immediately."""
+        self._connection.on_unsaved = changed
+
+    def save(self, file: RowFile) -> None:
+        """Write the rows that have changed to this host's disk. Raises ApplyError."""
+        idl = self._connection.idl
+        with self._connection.lock:
+            changes = idl.unsaved.take(idl.tables) if idl.in_step else None
+        try:
+            if changes is not None:
+                file.write(changes)
+        except BaseException:
+            with self._connection.lock:
+                idl.unsaved.note_all()
+            raise
+
+    def restore(self, file: RowFile) -> bool:
+        """Use the rows from this host's disk until a server replies. Raises ApplyError and InvalidTopology.
+
+        Return False, and change nothing, if a server has already sent rows.
+        """
+        rows, idl = file.read(), self._connection.idl
+        with self._connection.updated:
+            if self.loaded or any(table.rows for table in idl.tables.values()):
+                return False
+            for table, uuid, columns in rows:
+                if table in idl.tables:  # A newer release may have written the file.
+                    idl.preload_row(idl.tables[table], uuid, columns)
+            idl.unread = True
+            try:
+                self._replica.intent()
+            except InvalidTopology:
+                for table in idl.tables.values():
+                    table.rows.clear()
+                raise
+            idl.restored = True
+            self._connection.updated.notify_all()
+        self._connection.call(self._connection.on_change)
+        return True
+
     def close(self) -> None:
         """Disconnect from the database. Later calls raise Unreachable."""
         self._connection.close()
@@ -132,7 +175,8 @@ class IntentClient:
             timer.cancel()
 
     @contextmanager
-    def _reading(self) -> Iterator[None]:
+    def _reading(self, *, or_restored: bool = False) -> Iterator[None]:
+        """Lock the replica. Pass `or_restored` only if outdated rows from this host's disk do no harm."""
         with self._connection.lock:
-            self._connection.wait_for_replica()
+            self._connection.wait_for_replica(or_restored=or_restored)
             yield

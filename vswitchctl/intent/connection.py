@@ -21,6 +21,7 @@ from vswitchctl.drivers.ovsdb.client import Client, ReplicaIdl
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.errors import ApplyError, Conflict, Forbidden, InternalError, Unreachable, VswitchctlError
+from vswitchctl.intent.saved_rows import UnsavedRows
 from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.intent.scope import Scope
 from vswitchctl.intent.tables import (
@@ -73,6 +74,7 @@ class IntentIdl(ReplicaIdl):
     - `rewritten` is true if a row was added and then changed since the last `take_touched()`.
     - `unread` is true after any change. This includes a replaced database, which causes no row events.
     - `without_majority` is true if a server has lost quorum since the replica was last up to date.
+    - `restored` is true while the rows come from this host's disk, because no server has replied yet.
     """
 
     def __init__(self, remote: str, identity: Identity, only: str = "") -> None:
@@ -96,6 +98,8 @@ class IntentIdl(ReplicaIdl):
         self._scope = Scope(self, only) if only else None
         self.report_lost = False
         self.reporting_host = ""
+        self.restored = False
+        self.unsaved = UnsavedRows()
 
     def notify(self, event: str, row: Any, updates: Any = None) -> None:
         """Record that a row was added, changed or deleted.
@@ -104,6 +108,7 @@ class IntentIdl(ReplicaIdl):
         `updates` contains the old values of the changed columns.
         """
         table = row._table.name
+        self.unsaved.note(table, row.uuid, None if updates is None else updates._data)
         self.tokens_touched |= table == TOKENS
         self.arrivals_touched |= table == ARRIVAL
         self.member_changes += table == MEMBER
@@ -130,6 +135,10 @@ class IntentIdl(ReplicaIdl):
         if self.state == idl.Idl.IDL_S_MONITORING:
             self.half = self._scope is not None and self._scope.follow()
             self._was_whole |= not self.half
+        else:
+            self.unsaved.note_all()  # After a reconnect, the server can replace all rows without events.
+        if self.restored and self._was_whole:
+            self.restored, self.announced, self.unread = False, False, True
         if self.in_step:
             self._session.reset_backoff()
             self.without_majority = False
@@ -206,6 +215,7 @@ class IntentConnection(Client):
         self.tokens = TokenReplica()
         self.on_tokens: Callable[[], None] | None = None
         self.on_lost_report: Callable[[], None] | None = None
+        self.on_unsaved: Callable[[], None] | None = None
         self.start()
 
     @property
@@ -236,6 +246,7 @@ class IntentConnection(Client):
         - A status report of this host was deleted.
         - The list of incoming VM migrations changed.
         - A topology changed.
+        - Rows must be saved to this host's disk.
         """
         report_lost, self.idl.report_lost = self.idl.report_lost, False
         if self.idl.in_step:
@@ -249,6 +260,8 @@ class IntentConnection(Client):
             yield self.on_arrivals
         if self.idl.in_step and self._intent_changed():
             yield self.on_change
+        if self.idl.in_step and self.idl.unsaved.exist:
+            yield self.on_unsaved
 
     def _intent_changed(self) -> bool:
         """Return whether the topologies have changed since the last call.
@@ -261,13 +274,18 @@ class IntentConnection(Client):
         self.idl.unread |= changed
         return changed
 
-    def wait_for_replica(self) -> None:
+    def wait_for_replica(self, *, or_restored: bool = False) -> None:
         """Wait until the replica has been loaded at least once, or raise Unreachable after the timeout.
 
-        The caller must hold the connection's lock.
+        If `or_restored` is true, the rows from this host's disk are enough. The caller must hold the
+        connection's lock.
         """
-        self.updated.wait_for(lambda: self.idl.has_ever_connected() or not self.is_running, self.timeout)
-        if not (self.is_running and self.idl.has_ever_connected()):
+
+        def has_rows() -> bool:
+            return bool(self.idl.has_ever_connected() or (or_restored and self.idl.restored))
+
+        self.updated.wait_for(lambda: has_rows() or not self.is_running, self.timeout)
+        if not (self.is_running and has_rows()):
             raise self.unreachable()
 
     def unreachable(self, consequence: str = "", seconds: float | None = None) -> Unreachable:
@@ -283,13 +301,13 @@ class IntentConnection(Client):
             remedy = "run 'vswitchctl db status' on a host that is a member of the database cluster"
         if not self.is_running:
             reason = "the connection to the database was closed"
+        elif self.idl.without_majority:
+            return self._without_majority(consequence)
         elif self.idl.server_tables is not None and not self.idl.has_ever_connected():
             reason = (
                 f"a server is listening, but it does not serve the database '{DATABASE}' with the schema "
                 "that this version of vswitchctl needs"
             )
-        elif self.idl.without_majority:
-            return self._without_majority(consequence)
         elif self.idl.identity.failure:
             reason, remedy = self.idl.identity.describe_failure("the server"), CERTIFICATE_REMEDY
         elif not self.idl.in_step:

@@ -27,8 +27,9 @@ from vswitchctl.intent.history_rows import (
 from vswitchctl.intent.replica import Replica
 from vswitchctl.intent.row_diff import revision_guard
 from vswitchctl.intent.status_commands import await_removal
-from vswitchctl.intent.tables import APPLIED, TOPOLOGY
+from vswitchctl.intent.tables import APPLIED, MEMBER, MOVE, TOPOLOGY
 from vswitchctl.intent.write_command import unconfirmed_prefix, unknown_topology
+from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.views.api_requests import ACTING
 
 
@@ -85,6 +86,9 @@ class DeleteTopologyCommand(IntentCommand):
         txn.add_op(revision_guard(part))
         txn.add_op({"op": "delete", "table": TOPOLOGY.name, "where": where})
         txn.add_op({"op": "delete", "table": APPLIED, "where": [["topology", "==", self._name]]})
+        cluster_rows = [["topology", "==", self._name], ["host", "==", CLUSTER]]
+        for table in (MOVE, MEMBER):
+            txn.add_op({"op": "delete", "table": table, "where": cluster_rows})
         reports = self._replica.tables[APPLIED].rows.values()
         hosts = {row.host for row in reports if row.topology == self._name}
         hosts |= stored.hosts if stored is not None else set()

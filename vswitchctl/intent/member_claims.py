@@ -3,8 +3,11 @@
 Each VM is owned by one host, which the code calls the holder. A host gains ownership by locking the VM in the
 database, or through a handover from the previous owner (see `member_notes.py`).
 
-Each claim has a sequence number (`Member.since`). To take over a VM from a failed owner, a host writes a
-lower number than the owner's. The takeover succeeds unless the owner objects within TAKEOVER_TIMEOUT.
+If the owner dies, the cluster transfers the owner's locks (see `recovery_commands.py`).
+
+Each claim has a sequence number (`Member.since`). To take over a VM from a failed owner, a release before
+0.7.0 writes a lower number than the owner's. Such a takeover succeeds unless the owner objects within
+TAKEOVER_TIMEOUT.
 
 Older releases of vswitchctl write no locks. If a VM has no lock, the claim with the lowest number wins.
 """

@@ -1,9 +1,10 @@
 """Record which host owns each VM that joined a network through libvirt.
 
-The records are called notes, and are stored in table Member. There are three kinds:
+The records are called notes, and are stored in table Member. There are four kinds:
 - A lock reserves a value, such as an IP address, for a VM.
 - A handover passes a VM to another host.
 - A dispute rejects another host's attempt to take over a VM.
+- A reservation keeps the IP addresses of a released NIC for the NIC's MAC address.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
 UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
@@ -24,8 +25,9 @@ from uuid import UUID, uuid5
 from vswitchctl.intent.row_diff import Operation
 from vswitchctl.intent.tables import MEMBER
 from vswitchctl.model.state.members import Member
+from vswitchctl.model.state.migrated_vms import CLUSTER
 
-LOCK, HANDOVER, DISPUTE, VOID = "lock", "handover", "dispute", "void"
+LOCK, HANDOVER, DISPUTE, RESERVATION, VOID = "lock", "handover", "dispute", "reservation", "void"
 """The kinds of VM ownership records in the database. See `Note`.
 
 VOID marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves.
@@ -40,10 +42,11 @@ _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 class Note(NamedTuple):
     """A database record that `host` has written about the ownership of a VM.
 
-    `domain` is the UUID of the VM. There are three kinds of records:
+    `domain` is the UUID of the VM. There are four kinds of records:
     - A lock reserves the value `subject`, such as an IP address, for the VM.
     - A handover passes the VM to `other_host`.
     - A dispute states that `host` has not failed, so `other_host` must not take over the VM.
+    - A reservation lists a network, a MAC address and its IP addresses in `subject`.
     """
 
     host: str
@@ -85,6 +88,16 @@ def dispute_note(host: str, topology: str, domain: str, claimant: str, since: in
     return Note(host, topology, DISPUTE, f"{DISPUTE} {domain} {claimant} {since}", domain, claimant)
 
 
+def reservation_note(nic: Member) -> Note:
+    """Return the record that reserves the IP addresses of a released NIC for the NIC's MAC address."""
+    return Note(CLUSTER, nic.topology, RESERVATION, f"{RESERVATION} {nic.network} {nic.mac} {nic.ip}", "")
+
+
+class Reservation(NamedTuple):
+    note: Note
+    addresses: list[str]
+
+
 def lock_subjects(member: Member) -> Iterator[str]:
     """Yield the names of the database locks that a VM NIC needs.
 
@@ -107,6 +120,12 @@ class Notes:
         self.locks = {note.subject: note for note in self.all if note.kind == LOCK}
         self.successors = {
             (note.host, note.domain): note.other_host for note in sorted(self.all) if note.kind == HANDOVER
+        }
+        self.reservations = {
+            (network, mac): Reservation(note, addresses)
+            for note in self.all
+            if note.kind == RESERVATION and note.host == CLUSTER
+            for _, network, mac, *addresses in [note.subject.split()]
         }
 
     def chain(self, domain: str) -> list[str]:

@@ -16,7 +16,7 @@ from typing import Any
 
 from vswitchctl.errors import ApplyError, Conflict
 from vswitchctl.intent.connection import IntentCommand
-from vswitchctl.intent.member_claims import Claims, earliest_since
+from vswitchctl.intent.member_claims import Claims
 from vswitchctl.intent.member_locks import OwnNotes
 from vswitchctl.intent.member_names import NameRanks
 from vswitchctl.intent.member_notes import (
@@ -26,7 +26,7 @@ from vswitchctl.intent.member_notes import (
     ZONE,
     Note,
     Notes,
-    dispute_note,
+    Reservation,
     read_notes,
 )
 from vswitchctl.intent.own_rows import read_members
@@ -93,20 +93,17 @@ class MembersCommand(IntentCommand):
         host: str,
         nics: Collection[JoiningNic],
         known: Collection[Member],
-        lost: Collection[Key],
         running: Collection[str] = (),
     ) -> None:
         """Prepare to record this host's VM NICs in the database.
 
         - `known` holds earlier NIC records, which are reused if a NIC is missing from the database.
-        - `lost` lists the NICs whose previous host has failed.
         - `running` lists the UUIDs of the libvirt domains that are active on this host.
         """
         self._replica = replica
         self._host = host
         self._nics = sorted(nics)
         self._known = known
-        self._lost = frozenset(lost)
         self._running = running
         self.only_locks: Collection[Note] | None = None
         self.missing_locks: list[Note] = []
@@ -181,9 +178,8 @@ class MembersCommand(IntentCommand):
                     self._host, intent[topology], claims.rows, self._known, nics, used_zones
                 )
                 rows.avoid(lock for lock in own_notes.locks.values() if lock.host != self._host)
-                for nic in nics:
-                    row, key = rows.row(nic), (nic.domain, nic.mac)
-                    desired_rows[key] = _takeover_row(row, claims, own_notes) if key in self._lost else row
+                rows.reservations = own_notes.reservations
+                desired_rows |= {(nic.domain, nic.mac): rows.row(nic) for nic in nics}
         return desired_rows
 
     def _claims(self, stored: Stored, rows: Sequence[Member], notes: Notes) -> Claims:
@@ -233,21 +229,6 @@ def write_members(command: MembersCommand, execute: Callable[[MembersCommand], o
                     locks[0].subject,
                     error,
                 )
-
-
-def _takeover_row(row: Member, claims: Claims, notes: Notes) -> Member:
-    """Return a NIC record with which this host takes a VM over from a dead host.
-
-    If two hosts report the same VM, the lower sequence number (`since`) wins. The new record therefore gets a
-    lower number than the dead host's record.
-    """
-    holder = claims.holders.get(row.domain, row.host)
-    if holder == row.host:
-        return row
-    since = earliest_since(claims.by_domain[row.domain])
-    claimed = since.get(row.host, row.since)
-    disputed = dispute_note(holder, row.topology, row.domain, row.host, claimed) in notes.all
-    return row._replace(since=max(min(since[holder] - 1, claimed - disputed), -MAX_SINCE))
 
 
 def _used_zones(intent: Intent, reported: Mapping[str, Collection[Member]]) -> set[int]:
@@ -309,6 +290,8 @@ class _MemberRowBuilder:
         self._last_since = max((member.since for member in reported if member.since < MAX_SINCE), default=0)
         self._networks: dict[str, NetworkAddresses] = {}
         self._locked_addresses = defaultdict[str, list[str]](list)
+        self.reservations: Mapping[tuple[str, str], Reservation] = {}
+        """The addresses of released NICs, by network and MAC address."""
 
     def avoid(self, locks: Iterable[Note]) -> None:
         """Exclude the IP addresses and conntrack zones in `locks` from allocation to new NICs."""
@@ -351,10 +334,17 @@ class _MemberRowBuilder:
         Return (addresses, '') on success and ('', reason) on failure.
         """
         former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
+        pool, holder = self._network(nic.network), (nic.domain, nic.mac)
+        if reservation := self.reservations.get((nic.network, nic.mac)):
+            former_addresses = reservation.addresses
+            pool.release(reservation.note, former_addresses)
         try:
-            return " ".join(
-                self._network(nic.network).choose((nic.domain, nic.mac), nic.mac, former_addresses)
-            ), ""
+            try:
+                return " ".join(pool.choose(holder, nic.mac, former_addresses)), ""
+            except Conflict:  # The addresses of released NICs are used only if no other address is free.
+                for note, reserved in self.reservations.values():
+                    pool.release(note, reserved)
+                return " ".join(pool.choose(holder, nic.mac, former_addresses)), ""
         except Conflict as error:
             return "", str(error)
 
@@ -365,4 +355,7 @@ class _MemberRowBuilder:
                 if member.network == name:
                     pool.hold((member.domain, member.mac), member.ip.split())
             pool.hold(LOCK, self._locked_addresses[name])
+            for (network, _), (note, reserved) in self.reservations.items():
+                if network == name:
+                    pool.hold(note, reserved)
         return self._networks[name]

@@ -10,6 +10,7 @@ from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.member_rows import MembersCommand, write_members
 from vswitchctl.intent.migration_rows import MigrationRows, records_as_rows
 from vswitchctl.intent.own_rows import LocalHandovers, handover, moves, read_arrivals
+from vswitchctl.intent.recovery_commands import PruneRecoveriesCommand, ReassignVmCommand, ReleaseNicsCommand
 from vswitchctl.intent.status_commands import (
     ForgetHostCommand,
     OwnRowsCommand,
@@ -117,22 +118,42 @@ class ReportStore(IntentClient):
         self,
         nics: Collection[JoiningNic],
         known: Collection[Member] = (),
-        lost: Collection[tuple[str, str]] = (),
         running: Collection[str] = (),
     ) -> None:
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
-        - `lost` lists the NICs to take over from a failed host, as (domain, MAC address).
         - `running` lists the UUIDs of the libvirt domains that are active on this host.
 
-        A takeover has no effect if the supposedly failed host disputes it. Raises Unreachable and ApplyError.
+        Raises Unreachable and ApplyError.
         """
-        command = MembersCommand(self._replica, self.host, nics, known, lost, running)
+        command = MembersCommand(self._replica, self.host, nics, known, running)
         with self._reading():
             done = command.done
         if not done:
             write_members(command, self._connection.execute)
+
+    def reassign_vm(self, arrival: Arrival, dead_host: str) -> bool:
+        """Assign a dead host's VM to the host that now runs the VM. Only a cluster member may do this.
+
+        Return False if the request is out of date. Raises Unreachable and ApplyError.
+        """
+        return bool(self._connection.execute(ReassignVmCommand(self._replica, arrival, dead_host)))
+
+    def release_nics(self, nics: Collection[Member]) -> None:
+        """Delete the NICs of a lost VM, and reserve their IP addresses for their MAC addresses.
+
+        Only a cluster member may do this. Raises Unreachable and ApplyError.
+        """
+        self._connection.execute(ReleaseNicsCommand(self._replica, nics))
+
+    def prune_recoveries(self) -> None:
+        """Delete the obsolete rows of `reassign_vm` and `release_nics`. Raises Unreachable and ApplyError."""
+        command = PruneRecoveriesCommand(self._replica)
+        with self._reading():
+            done = command.done
+        if not done:
+            self._connection.execute(command)
 
     def handover(self, move: Move) -> str:
         """Return the UUID of the record that hands a migrating VM over to its new host.
@@ -190,7 +211,7 @@ class ReportStore(IntentClient):
 
         Raises Unreachable.
         """
-        with self._reading():
+        with self._reading(or_restored=True):
             rows = self._replica.applied(self.host)
             return {name: (row.generation, row.status, row.reason) for name, row in rows.items()}
 
@@ -202,7 +223,7 @@ class ReportStore(IntentClient):
     def all_reports(self) -> Mapping[str, Mapping[str, Report]]:
         """Return all status reports, by topology name and then by host name. Raises Unreachable."""
         reports = defaultdict[str, dict[str, Report]](dict)
-        with self._reading():
+        with self._reading(or_restored=True):
             for row in self._replica.tables[APPLIED].rows.values():
                 reports[row.topology][row.host] = Report(row.generation, row.status, row.reason)
         return reports
@@ -232,10 +253,10 @@ class ReportStore(IntentClient):
 
         Raises Unreachable at once if the database was never loaded.
         """
-        if not self._connection.idl.has_ever_connected():
+        if not (self.loaded or self._connection.idl.restored):
             raise self._connection.unreachable()
         applied: dict[str, dict[str, int]] = defaultdict(dict)
-        with self._reading():
+        with self._reading(or_restored=True):
             for row in self._replica.tables[APPLIED].rows.values():
                 applied[row.host][row.topology] = row.generation
             rows = sorted(self._replica.hosts(), key=lambda row: str(row.name))

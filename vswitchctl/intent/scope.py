@@ -84,7 +84,8 @@ def monitor_conditions(host: str, topologies: Collection[str]) -> Mapping[str, C
         DEPARTURE: own_reports,
         FAILED_TUNNEL: relevant_reports,
         MOVE: relevant_reports,
-        ARRIVAL: relevant_reports,
+        # The cluster members must see every restarted VM, even in a topology of other hosts.
+        ARRIVAL: [*relevant_reports, ["running", "==", True]],
         MEMBER: relevant_reports,
         **dict.fromkeys(SCOPED_TABLES, scoped),
         **dict.fromkeys((CLAIM.name, HISTORY, GENERATION, ROLES, PERMISSIONS), NO_ROWS),

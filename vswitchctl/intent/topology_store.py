@@ -30,7 +30,7 @@ class TopologyStore(IntentClient):
         cached = self._replica.known()
         if cached is not None and self._connection.is_running:
             return cached
-        with self._reading():
+        with self._reading(or_restored=True):
             return self._replica.intent()
 
     def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
@@ -132,7 +132,7 @@ class TopologyStore(IntentClient):
 
     def unconfirmed(self) -> tuple[Unconfirmed, ...]:
         """Return the topology changes that are waiting for the user's confirmation. Raises Unreachable."""
-        with self._reading():
+        with self._reading(or_restored=True):
             return tuple(unconfirmed(self._replica.tables))
 
     def confirm(self, topology: str) -> Unconfirmed:

@@ -18,10 +18,12 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.learning import learn_limit
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.features.lan.gateway_announcements import floating_ip_frames
 from vswitchctl.logs import about
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.state.migrated_vms import Arrival
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.topology import EndpointNode, Interface
 from vswitchctl.model.views.connections import MacView
@@ -71,6 +73,7 @@ class ArrivedVms:
     peers: Peers
     _behind: dict[_Key, _LearnedMacs] = field(default_factory=dict)
     _known: set[_Key] | None = None
+    _copies: frozenset[Arrival] = frozenset()
 
     @property
     def waiting(self) -> bool:
@@ -89,14 +92,33 @@ class ArrivedVms:
             stored, key = intent.get(guest.topology), _key(guest)
             if guest.at != self.host:
                 self._known.discard(key)
-                if stored is not None and guest.state in (GuestState.COMING, GuestState.RUNNING):
+                # A running VM without a port was restarted here, and its previous host may be dead.
+                if stored is not None and (
+                    guest.state is GuestState.COMING or (guest.state is GuestState.RUNNING and guest.ported)
+                ):
                     self._fetch_learned_macs(guest, stored)
                 else:
                     self._behind.pop(key, None)
             elif stored and guest.ported and guest.state in ANNOUNCED_STATES and key not in self._known:
                 self._known.add(key)
                 announced[key] = self._announce(guest, stored)
+        self._override_copies(guests, intent)
         return announced
+
+    def _override_copies(self, guests: Iterable[Guest], intent: Intent) -> None:
+        """Announce a VM again after another host has unplugged a copy, which may have attracted traffic."""
+        copies = {
+            arrival: guest
+            for guest in guests
+            for arrival in guest.arrivals
+            if arrival.running and not arrival.ported and guest.at == self.host != arrival.host
+            if guest.state is GuestState.RUNNING and guest.topology in intent
+        }
+        if new_copies := copies.keys() - self._copies:
+            for arrival in new_copies:
+                self._announce(copies[arrival], intent[arrival.topology])
+            announce_now(self.loop, floating_ip_frames(self.loop.snapshot().last_pass))
+        self._copies = frozenset(copies)
 
     def _fetch_learned_macs(self, guest: Guest, stored: Stored) -> None:
         """Fetch and cache the MAC addresses that the source host has learned on a VM's ports."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection, Iterator, Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
@@ -20,9 +20,8 @@ from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.departed_vms import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, count_port_flows
 from vswitchctl.migration.incoming_connections import ConnectionReceiver
-from vswitchctl.migration.lost_hosts import LostHosts
 from vswitchctl.migration.namespaces import migrating_namespaces
-from vswitchctl.migration.state_machine import Guest, desired_reports, expected_moves
+from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports, expected_moves
 from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
@@ -58,9 +57,10 @@ class MigrationCoordinator(Watcher):
     migrations: MigrationHistory
     arrived_vms: ArrivedVms
     arriving: ConnectionReceiver
-    lost_hosts: LostHosts
+    lost_hosts: object = None
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
+    _left: _Keys = frozenset()
     _machines: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
@@ -113,7 +113,7 @@ class MigrationCoordinator(Watcher):
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
         incoming = self.arriving.expected() | self.migrations.under_way()
-        vms = self.lost_hosts.mark_lost(self._guests(moves, arrivals, incoming))
+        vms = self._mark_left(self._guests(moves, arrivals, incoming))
         guests = [*vms, *self._namespaces(moves, sent, incoming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
@@ -131,9 +131,20 @@ class MigrationCoordinator(Watcher):
         self.arriving.tell(self.migrations)
         self.migrations.update(guests, reports.moves, expected, self._flows)
         self._predict(moves, arrivals)
-        if self.migrations.waiting or self.lost_hosts.waiting:
+        if self.migrations.waiting:
             return MEASURED_SECONDS
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
+
+    def _mark_left(self, vms: Collection[Guest]) -> list[Guest]:
+        """Mark the VMs that have left this host, so that a restart is not mistaken for a failed migration."""
+        self._left = {
+            (vm.topology, vm.node)
+            for vm in vms
+            if vm.moves
+            and vm.at != self.host
+            and (vm.state is GuestState.ABSENT or (vm.topology, vm.node) in self._left)
+        }
+        return [replace(vm, has_left=True) if (vm.topology, vm.node) in self._left else vm for vm in vms]
 
     def _predict(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> None:
         """Ask the reconcile loop to compile in advance the flows needed after the running migrations."""

@@ -51,6 +51,6 @@ class LostHosts:
                 key = guest.topology, guest.node
                 self._since[key] = since = before.get(key, now)
                 if now - since >= HANDBACK_TIMEOUT and not self._answers(guest.at):
-                    yield replace(guest, lost=True)
+                    yield replace(guest)
                     continue
             yield guest

@@ -16,8 +16,8 @@ There are three special cases:
   without a port. The source host publishes a `Move` once it no longer runs the VM. The destination host then
   creates the port.
 - If the migration fails and the VM resumes on the source host, the source host withdraws its `Move`.
-- If the VM's assigned host dies, the VM may be restarted on its original host from the topology file. The
-  original host then withdraws its `Move`.
+- If the VM's assigned host dies and the VM is restarted elsewhere, the new host publishes an `Arrival`. The
+  cluster then publishes the `Move` in place of the dead host (see `features/recovery/`).
 
 The reports depend only on the observed state, regardless of which tool started the migration. A daemon that
 was down therefore has no unfinished steps to resume or clean up.
@@ -30,7 +30,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
-from vswitchctl.model.state.migrated_vms import Arrival, Move
+from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 from vswitchctl.topology.queries.current_hosts import find_current_host
 
 
@@ -52,7 +52,7 @@ class Guest:
     - `base` is the VM's bridge according to the topology file.
     - `ported` is true if all NICs of the VM have switch ports on this host.
     - `moves` and `arrivals` are the reports that the hosts have published about the VM's migrations.
-    - `lost` is true if the VM is assigned to a host that no longer replies.
+    - `has_left` is true if the VM has been absent from this host since it was assigned to another host.
     """
 
     topology: str
@@ -64,7 +64,7 @@ class Guest:
     moves: tuple[Move, ...] = ()
     arrivals: tuple[Arrival, ...] = ()
     domain: str = ""
-    lost: bool = False
+    has_left: bool = False
 
     @property
     def at(self) -> str:
@@ -120,15 +120,13 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
     if own_move is None or _is_obsolete_move(own_move, guest.moves, guest.home):
         return None
     # If a migration failed and the VM still runs here, delete the record of that migration.
-    # If a crashed host's VM was restarted on its original host, delete the VM's migration record.
-    takes_back = _made_last_handover(host, guest) or (guest.lost and host == guest.home)
-    return None if takes_back and guest.state is GuestState.RUNNING else own_move
+    return None if _may_resume(host, guest) and guest.state is GuestState.RUNNING else own_move
 
 
-def _made_last_handover(host: str, guest: Guest) -> bool:
-    """Check whether the VM's latest migration started on `host`."""
+def _may_resume(host: str, guest: Guest) -> bool:
+    """Check whether the VM's latest migration started on `host`, and can still fail."""
     last_number = max((move.number for move in guest.moves), default=0)
-    return any(
+    return not guest.has_left and any(
         move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves
     )
 
@@ -153,9 +151,9 @@ def _destination_candidates(host: str, guest: Guest) -> list[str]:
 def _is_obsolete_move(own_move: Move, moves: Collection[Move], home: str) -> bool:
     """Check whether this host's record of a VM's migration is obsolete.
 
-    All records become obsolete when the VM's original host (`home`) deletes its own record.
+    All records become obsolete when the VM's original host (`home`) and the cluster have no record.
     """
-    return own_move.host != home and not any(move.host == home for move in moves)
+    return own_move.host != home and not any(move.host in (home, CLUSTER) for move in moves)
 
 
 def _should_report_arrival(host: str, guest: Guest) -> bool:
@@ -164,5 +162,5 @@ def _should_report_arrival(host: str, guest: Guest) -> bool:
     if guest.state is GuestState.UNKNOWN:
         return any(arrival.host == host for arrival in guest.arrivals)
     return (guest.state is GuestState.COMING and guest.ported) or (
-        guest.state is GuestState.RUNNING and not _made_last_handover(host, guest)
+        guest.state is GuestState.RUNNING and not _may_resume(host, guest)
     )

@@ -42,6 +42,7 @@ from vswitchctl.reconcile.snapshot import (
     IGNORED_HEARTBEATS,
     PREDICTED_TOPOLOGIES,
     TRANSFERRED_ZONES,
+    VM_ADMISSION,
     SubmittedFacts,
 )
 from vswitchctl.reconcile.watchdog import HANG_TIMEOUT, WatchedLock
@@ -285,7 +286,7 @@ class HostState:
         if mismatches != self._libvirt_mismatches:
             self._libvirt_mismatches = mismatches
             libvirt.look_again(mismatches[1])
-        return self._vms(domains, netlink, ovs)
+        return self._vms(domains, netlink, ovs, VM_ADMISSION.value_in(self.submitted))
 
     def _read_moved_vms(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> None:
         """Reload a VM's configuration from libvirt if its TAP device has moved to another bridge.

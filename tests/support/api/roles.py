@@ -65,6 +65,8 @@ TABLE = {
     "GET /acls/log": Ask("/acls/log", V, tenant=200),
     "POST /trace": Ask("/trace", V, tenant=200, body=TRACE),
     "POST /trace/switch": Ask("/trace/switch", V, body=SWITCH),
+    "GET /hosts/{name}/liveness": Ask("/hosts/hv3/liveness", V),
+    "POST /vms/{domain}/release": Ask("/vms/both/release", O),
     "GET /vms": Ask("/vms", V, tenant=200),
     "GET /vms:networks": Ask("/vms:networks", V),
     "GET /vms:discover": Ask("/vms:discover", V),

@@ -14,15 +14,14 @@ DOMAIN, MAC = "uuid-1", "52:54:00:00:00:ab"
 
 
 class MemberHost(Membership):
-    """The daemon's `Membership` without its threads. `dead` holds the hosts that do not reply."""
+    """The daemon's `Membership` without its threads."""
 
     def __init__(self, host: str, store: IntentDatabase) -> None:
-        self.dead: set[str] = set()
         self.observed = ObservedDomains()
         self.journal = Journal()
         domains = SimpleNamespace(read=lambda: self.observed, has_left=lambda uuid: False)
         loop = cast(Any, SimpleNamespace(domains=domains))
-        super().__init__(host, store, loop, self.journal.record, lambda other: other not in self.dead)
+        super().__init__(host, store, loop, self.journal.record)
 
     def set_state(self, state: str | None) -> None:
         """Set the state of the domain in libvirt. None means that the domain is not defined."""

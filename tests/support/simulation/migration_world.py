@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from vswitchctl.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports
+from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.topology.queries.current_hosts import find_current_host
 
 HOSTS = ("hv1", "hv2", "hv3")
@@ -35,8 +36,7 @@ class World:
         elif state is GuestState.COMING or self.at == host:
             self.ported.add(host)
         state = GuestState.UNKNOWN if host in self.silent else state
-        lost = self.at in self.dead
-        return Guest("t", "db", "hv1", "br1", state, host in self.ported, moves, arrivals, "db", lost)
+        return Guest("t", "db", "hv1", "br1", state, host in self.ported, moves, arrivals, "db")
 
     def look(self, host: str) -> None:
         """One daemon looks at how things stand, and says what follows. What a dead one said stays."""
@@ -47,6 +47,20 @@ class World:
         for _ in range(4):
             for host in HOSTS:
                 self.look(host)
+            self._act_as_cluster()
+
+    def _act_as_cluster(self) -> None:
+        """Hand over the VM of a dead host, and delete that record when the VM is back on its first host."""
+        moves = [move for reports in self.said.values() for move in reports.moves]
+        arrivals = [
+            arrival for host in HOSTS if host not in self.dead for arrival in self.said[host].arrivals
+        ]
+        if self.at in self.dead and arrivals and arrivals[0].running:
+            number = 1 + max((move.number for move in moves), default=0)
+            move = Move(CLUSTER, "t", "db", number, arrivals[0].host, "br1")
+            self.said[CLUSTER] = DesiredReports(frozenset([move]), frozenset())
+        elif self.at == "hv1" and not self.said["hv1"].moves:
+            self.said.pop(CLUSTER, None)
 
     def begin(self, source: str, target: str) -> None:
         """libvirt has made the guest there, and copies its memory."""

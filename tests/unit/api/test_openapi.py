@@ -96,6 +96,8 @@ OPERATIONS = {
     "scrape_metrics": "GET /metrics",
     "attach_nic": "POST /vms/{domain}/nics",
     "detach_nic": "DELETE /vms/{domain}/nics/{mac}",
+    "release_vm": "POST /vms/{domain}/release",
+    "get_liveness": "GET /hosts/{name}/liveness",
     "migrate_vm": "POST /vms/{domain}/migration",
     "abort_migration": "DELETE /vms/{domain}/migration",
     "evacuate_host": "POST /evacuation",

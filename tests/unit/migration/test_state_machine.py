@@ -128,6 +128,26 @@ def test_it_starts_again_at_home_when_the_host_that_has_it_is_dead(way: list[str
     assert not any(one.moves or one.arrivals for one in world.said.values())
 
 
+@given(st.lists(st.tuples(st.sampled_from(["hv1", "hv2", "hv3"]), st.booleans()), max_size=8))
+def test_a_vm_follows_any_series_of_migrations_and_restarts(steps: list[tuple[str, bool]]) -> None:
+    """A dead host returns with its copy still running, and must not take the VM back."""
+    world, source = World(), "hv1"
+    for target, dies in steps:
+        if target == source:
+            continue
+        if dies:
+            world.dead, world.states[target] = {source}, GuestState.RUNNING
+            world.settle()
+            world.dead = set()
+            world.settle()
+            assert world.at == target
+        for step in (world.finish,) if dies else (world.begin, world.switch, world.finish):
+            step(source, target)
+            world.settle()
+        assert world.at == target
+        source = target
+
+
 def test_a_copy_elsewhere_gets_nothing_while_it_runs_or_migrates() -> None:
     world = World()
     world.states["hv3"] = GuestState.RUNNING

@@ -22,6 +22,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.inventory import HostView
+from vswitchctl.model.views.recovery import LivenessView
 
 router = noun_router("hosts", "/hosts")
 
@@ -124,6 +125,15 @@ def hosts(
     awaited = _never_connected_hosts(host, {*known, *(view.name for view in own)}) if everywhere else ()
     views = _mark_split_brain((*own, *others, *awaited))
     return tuple(view.model_copy(update={"labels": labels.get(view.name, {})}) for view in views)
+
+
+@router.get("/{name}/liveness")
+def liveness(name: Annotated[str, Path(examples=["hv3"])], host: HostDep) -> LivenessView:
+    """Check whether this host sees the daemon or the heartbeats of another host.
+
+    A host is dead if a majority of the members of the database cluster see neither.
+    """
+    return host.recovery.observe(name)
 
 
 @router.delete("/{name}", status_code=HTTPStatus.NO_CONTENT)

@@ -1,4 +1,4 @@
-"""API routes that list the VMs of libvirt, and attach and detach their NICs."""
+"""API routes that list the VMs of libvirt, and attach, detach and release their NICs."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from vswitchctl.api.dependencies import HostDep, TenantDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.model.topology import Name, Topology
+from vswitchctl.model.views.recovery import ReleaseView
 from vswitchctl.model.views.vms import (
     LibvirtNetworkView,
     NicRequest,
@@ -65,3 +66,13 @@ def attach(domain: str, request: NicRequest, host: HostDep) -> None:
 def detach(domain: str, mac: str, host: HostDep, config: Config = False) -> None:
     """Detach a NIC from a VM. The request asks the operating system of the VM to release the NIC."""
     host.vms.detach(domain, mac, config=config)
+
+
+@router.post("/vms/{domain}/release", operation_id="release_vm")
+def release(domain: str, host: HostDep) -> ReleaseView:
+    """Release the NICs of a VM that was lost with its host. Identify the VM by its name or UUID.
+
+    A new VM with the same MAC address gets the same IP addresses. Send the request to a member of the
+    database cluster. The request is refused unless the VM's host is dead.
+    """
+    return host.recovery.release(domain)

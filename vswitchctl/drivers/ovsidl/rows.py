@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import marshal
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any
 from uuid import UUID
 
@@ -59,6 +59,10 @@ class PlainColumns(_Columns):  # type: ignore[misc]
             self._take(name, marshal.loads(value))  # noqa: S302
             value = dict.get(self, name, self)
         return self._table.defaults[name] if value is self else value
+
+    def snapshot(self) -> bytes | dict[str, Any]:
+        """Return a copy of the columns without parsing them. `snapshot_to_json` converts the copy."""
+        return self._received or dict(dict.items(self))
 
     def _read(self, received: Mapping[str, Any]) -> None:
         """Parse the columns of a received OVSDB row.
@@ -234,6 +238,31 @@ def read_references(row: Any, name: str) -> Iterable[UUID]:
     return [child.uuid for child in getattr(row, name)] if data is None else tuple(data.plain(name))
 
 
+def snapshot_row(row: Any) -> bytes | dict[str, Any]:
+    """Copy a row quickly, so that `snapshot_to_json` can convert the row without the client's lock."""
+    columns: PlainColumns = row._data
+    return columns.snapshot()
+
+
+def snapshot_to_json(snapshot: bytes | dict[str, Any], names: Container[str] | None) -> dict[str, Any]:
+    """Return the named columns of a copied row, or all columns, as in RFC 7047 section 5.1."""
+    if isinstance(snapshot, bytes):
+        return dict(_to_json(snapshot))
+    return {name: _to_json(value) for name, value in snapshot.items() if names is None or name in names}
+
+
+def _to_json(value: Any) -> Any:
+    if isinstance(value, str | int | float):
+        return value
+    if isinstance(value, bytes):
+        return marshal.loads(value)  # noqa: S302  # This process serialized these bytes.
+    if isinstance(value, UUID):
+        return ["uuid", str(value)]
+    if isinstance(value, dict):
+        return ["map", [[_to_json(key), _to_json(mapped)] for key, mapped in value.items()]]
+    return ["set", [_to_json(item) for item in value]]
+
+
 def _reference(value: Any) -> Any:
     return value.uuid if isinstance(value, idl.Row) else value
 
@@ -252,6 +281,15 @@ class QuickParser:
     The server omits default values (ovsdb-server(7)), and the library normally fills them all in. The mixin
     overrides two private methods. If the library renames them, the client is slower but still works.
     """
+
+    def preload_row(self, table: Any, uuid: UUID, columns: dict[str, Any]) -> None:
+        """Add a row to the local copy before the server has sent any rows.
+
+        The library deletes all rows when the server's first reply arrives (Idl.run in ovs/db/idl.py).
+        """
+        row = QuickRow(self, table, uuid, None)
+        self._Idl__row_update(table, row, columns)
+        table.rows[uuid] = row
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
         """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""

@@ -7,14 +7,17 @@ from dataclasses import replace
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
-from vswitchctl.compiler.inputs import HEARTBEATS
+from vswitchctl.compiler.inputs import HEARTBEATS, local_layout, own_vms
 from vswitchctl.compiler.switch_ports import PortNumbers, port_numbers
 from vswitchctl.compiler.wiring import host_wiring
 from vswitchctl.compiler.wiring_builder import Wiring
 from vswitchctl.features.lan.compile_gateways import LanPlan, lan_plan
 from vswitchctl.features.nat.compile_translations import bridge_translations
+from vswitchctl.model.state.domains import VifKey, VmFacts
 from vswitchctl.model.state.resources import AnsweredGateway, PortKey
 from vswitchctl.model.switch import LanGateway, SwitchNat
+from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.topology.queries.nat import inner_address
 
 ReceivedHeartbeats = Mapping[tuple[str, int], frozenset[int]]
 """The senders of the heartbeats that each uplink receives, as {(bridge, port number): sender IDs}."""
@@ -33,11 +36,45 @@ def _received_heartbeats(
     return received
 
 
-@step(routing_plan, lan_plan, port_numbers, compare=True)
+@step(local_layout, own_vms, compare=True)
+def _unadmitted_addresses(local: Topology, vms: VmFacts) -> frozenset[tuple[str, int | None]]:
+    """Return (router, inside address) for the VMs that only the topology on this host's disk places here."""
+    if vms.admission.admitted is None:
+        return frozenset()
+    return frozenset(
+        (f"routers/{router_name}", inner_address(local, f"{name}:{mac}"))
+        for name, node in local.nodes.items()
+        if type(node) is Vm
+        for mac, interface in node.interfaces.items()
+        if not vms.admission.admits(vms.vif(VifKey(node.domain, mac)))
+        for router_name, router in local.routers.items()
+        if interface.network in router.networks
+    )
+
+
+@step(routing_plan, lan_plan, port_numbers, bridge_translations, _unadmitted_addresses, compare=True)
 def _standby_gateways(
-    plan: ForwardingPlan, lans: LanPlan, numbers: PortNumbers
+    plan: ForwardingPlan,
+    lans: LanPlan,
+    numbers: PortNumbers,
+    nats: Mapping[str, Sequence[SwitchNat]],
+    unadmitted: frozenset[tuple[str, int | None]],
 ) -> dict[str, tuple[LanGateway, ...]]:
-    return {bridge: tuple(lans.gateways(bridge, numbers)) for bridge in plan.bridges}
+    def without_unadmitted(bridge: str, gateway: LanGateway) -> LanGateway:
+        """Leave a VM's floating IP to the other hosts, because the VM may have been restarted there."""
+        ceded = {
+            floating.address
+            for router in (nats[bridge] if unadmitted else ())
+            for floating in router.floating
+            if router.tag == gateway.tag and (router.owner.entity, floating.inner) in unadmitted
+        }.intersection(gateway.own)
+        own = tuple(address for address in gateway.own if address not in ceded)
+        return replace(gateway, own=own, others=(*gateway.others, *sorted(ceded))) if ceded else gateway
+
+    return {
+        bridge: tuple(without_unadmitted(bridge, gateway) for gateway in lans.gateways(bridge, numbers))
+        for bridge in plan.bridges
+    }
 
 
 @step(_standby_gateways, _received_heartbeats)

@@ -64,6 +64,13 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
         return gateway in self._active
 
 
+def floating_ip_frames(last_pass: Pass) -> Iterator[Frames]:
+    """Yield a gratuitous ARP for each floating IP that this host translates."""
+    for gateway in last_pass.desired.answered:
+        if gateway.owner.entity.startswith("routers/"):
+            yield from _build_frames(gateway)
+
+
 def _build_frames(gateway: AnsweredGateway) -> Iterator[Frames]:
     mac = gateway.mac.to_bytes(6, "big")
     for version, address in gateway.addresses:

@@ -43,8 +43,7 @@ LOG = logging.getLogger(__name__)
 SETTLED = scaled(60.0)
 """The grace period for handing a VM's NIC records over to its new host, in seconds.
 
-The old host keeps its records during this period. If the old host is unreachable afterwards, it is assumed to
-be dead.
+The old host keeps its records during this period.
 """
 
 RETRY_INTERVAL = 10.0
@@ -58,15 +57,13 @@ REFUSED_NETWORKS: Fact[Mapping[tuple[str, str], str]] = Fact("networks that libv
 class Membership(Watcher):
     """Keeps libvirt's networks up to date, and records the attached VM NICs in the cluster database.
 
-    `wake` and `close` are thread-safe. The callback `answers` tests whether a host is reachable, and may
-    block for seconds.
+    `wake` and `close` are thread-safe.
     """
 
     host: str
     store: IntentDatabase
     loop: LoopHandle
     record_event: Callable[[NewEvent], object]
-    answers: Callable[[str], bool]
     _told: Mapping[Owner, str] | None = None
     _own: Latest[dict[Owner, ManagedLibvirtNetwork]] = field(
         default_factory=lambda: Latest(list_desired_libvirt_networks)
@@ -176,22 +173,13 @@ class Membership(Watcher):
         domain_by_uuid = {domain.uuid: domain for domain in domains.domains}
         effective_reports = {(row.domain, row.mac): row for row in effective(reported.values())}
         owning_host = {key: row.host for key, row in effective_reports.items()}
-        nics, lost = list[JoiningNic](), list[tuple[str, str]]()
+        nics = list[JoiningNic]()
         self._asked.clear()
         for key, nic in local_nics.items():
             domain, elsewhere = domain_by_uuid[nic.domain], key in foreign_reports and key in remote_nics
             if key not in own_reports:
                 if elsewhere and not domain.runs:
                     continue
-            elif elsewhere and domain.runs:
-                if (
-                    owning_host[key] != self.host
-                    and self._has_grace_period_elapsed(key)
-                    and not self.answers(owning_host[key])
-                ):
-                    lost.append(key)
-                    # Reset the grace period timer, in case the VM's old host registers the NIC again.
-                    self._asked.remove(key)
             elif (
                 key in foreign_reports
                 and not domain.active
@@ -212,7 +200,7 @@ class Membership(Watcher):
         self._known |= {key: row for key, row in effective_reports.items() if key in local_nics}
         self._known = {key: member for key, member in self._known.items() if key in local_nics}
         running = {domain.uuid for domain in domains.domains if domain.active}
-        self.store.report_members(nics, self._known.values(), lost, running)
+        self.store.report_members(nics, self._known.values(), running)
         self._record_member_events(intent, {domain for domain, _ in own_reports})
         self._reported, self._coming = (domains, intent), arrivals
         return SETTLED if self._left else None

@@ -6,9 +6,7 @@ The tasks define the networks, report the attached VM NICs, set MTUs and publish
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 
-from vswitchctl.cluster.liveness import is_host_alive
 from vswitchctl.features.libvirt_networks.device_mtus import DeviceMtus
 from vswitchctl.features.libvirt_networks.leases import LeasePublisher
 from vswitchctl.features.libvirt_networks.membership import REFUSED_NETWORKS, Membership
@@ -26,7 +24,6 @@ def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
         store=context.store,
         loop=context.loop,
         record_event=context.record_event,
-        answers=partial(is_host_alive, context.peers),
     )
     context.subscribe(membership.wake)
     yield membership

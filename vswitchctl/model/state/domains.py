@@ -182,6 +182,7 @@ class Vif:
     - `isolated` is true if the domain XML requests port isolation on a Linux bridge.
     - `alone` is true if libvirt's setup prevents the NIC from reaching other VMs.
     - `network` is the running NIC's libvirt network, '' if it has none, or None if unknown.
+    - `unplugged` is true if vswitchctl manages the TAP, but the TAP has no port and the VM is not arriving.
     """
 
     device: str = ""
@@ -200,6 +201,33 @@ class Vif:
     isolated: bool = False
     alone: bool = False
     network: str | None = None
+    unplugged: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class VmAdmission:
+    """Says which VMs must stay unplugged, because they may also run on another host.
+
+    - `admitted` is None while the topologies come from the database. While the topologies come from this
+      host's disk, only the NICs in this set may be plugged. A NIC is given as (VM's UUID, TAP device).
+    - `conflicts` maps a VM's UUID to the evidence that the VM runs elsewhere.
+    """
+
+    admitted: frozenset[tuple[str, str]] | None = None
+    conflicts: Mapping[str, str] = field(default_factory=dict)
+
+    def admits(self, vif: Vif) -> bool:
+        return self.admitted is None or (vif.vm, vif.device) in self.admitted
+
+    def refusal(self, vif: Vif, *, is_assigned_here: bool) -> str:
+        """Return the reason why a running NIC must stay unplugged, or '' if the NIC may be plugged."""
+        if not is_assigned_here:
+            is_copy = vif.unplugged or vif.vm in self.conflicts
+            return "the NIC is unplugged, because the VM belongs to another host" if is_copy else ""
+        if self.admits(vif):
+            return ""
+        evidence = self.conflicts.get(vif.vm, "this host is checking whether the VM runs on another host")
+        return f"the NIC is unplugged, because {evidence}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,6 +240,7 @@ class VmFacts:
       while libvirt does not respond. Its keys have the form 'TOPOLOGY/OBJECT'.
     - `unread` holds the error for each VM that could not be read, by name and by UUID.
     - `names` maps each MAC address to its VM's name, or to '' if several VMs have the address.
+    - `admission` says which VMs must stay unplugged.
     """
 
     vifs: Mapping[VifKey, Vif] = field(default_factory=dict)
@@ -220,6 +249,7 @@ class VmFacts:
     held: Mapping[str, Vif] = field(default_factory=dict)
     unread: Mapping[str, str] = field(default_factory=dict)
     names: Mapping[str, str] = field(default_factory=dict)
+    admission: VmAdmission = field(default_factory=VmAdmission)
 
     def vif(self, key: VifKey) -> Vif:
         """Return the state of a VM's NIC, or a placeholder that explains why the NIC is unavailable.
@@ -259,4 +289,4 @@ class VmFacts:
         vifs = {key: vif for key, vif in self.vifs.items() if key.domain in domains}
         unread = {name: reason for name, reason in self.unread.items() if name in domains}
         names = {} if domains <= self.domains else self.names
-        return VmFacts(vifs, self.domains & domains, self.silent, self.held, unread, names)
+        return VmFacts(vifs, self.domains & domains, self.silent, self.held, unread, names, self.admission)

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+CLUSTER: Final = ""
+"""The value of the column `host` in a row that the members of the database cluster have written together.
+
+Any other host must write the name from its certificate into that column, so it cannot forge such a row.
+"""
 
 
 class Move(NamedTuple):
     """A database record of one migration of a VM or namespace. Migrations are numbered from 1.
 
-    The record is valid only while the topology file links the VM to the bridge `base`.
+    The record is valid only while the topology file links the VM to the bridge `base`. If the VM was
+    restarted after the death of its host, `host` is CLUSTER.
     """
 
     host: str

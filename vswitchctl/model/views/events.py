@@ -36,6 +36,8 @@ class EventKind(StrEnum):
     DOMAIN_APPEARED = "domain.appeared"
     DOMAIN_CHANGED = "domain.changed"
     DOMAIN_GONE = "domain.gone"
+    DOMAIN_RECOVERED = "domain.recovered"
+    DOMAIN_UNPLUGGED = "domain.unplugged"
     MEMBER_JOINED = "member.joined"
     MEMBER_REFUSED = "member.refused"
     SESSION_CONNECTED = "session.connected"

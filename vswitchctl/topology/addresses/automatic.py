@@ -68,6 +68,14 @@ class NetworkAddresses:
         for text in addresses:
             self._holders.setdefault(strip_prefix_length(text), holder)
 
+    def release(self, holder: object, addresses: Iterable[str]) -> None:
+        """Make the given IP addresses available again, if `holder` uses them."""
+        for address in map(strip_prefix_length, addresses):
+            if self._holders.get(address) == holder:
+                del self._holders[address]
+        for pool in self._pools.pools if self._pools else ():
+            pool.forget_used()
+
     def choose(self, holder: object, mac: str, kept: Sequence[str] = ()) -> tuple[str, ...]:
         """Assign one IP address per subnet to the interface `holder`, and return the addresses.
 

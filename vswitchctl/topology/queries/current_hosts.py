@@ -1,7 +1,7 @@
 """Find the current hosts of the VMs and namespaces that have migrated.
 
 Only the source host is trusted to report a migration. Otherwise, a compromised host could steal a VM's
-traffic by claiming that the VM had moved there.
+traffic by claiming that the VM had moved there. If the source host is dead, the cluster reports the move.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import NamedTuple, cast
 from vswitchctl.memo import Latest
 from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.migrated_vms import Move
+from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.model.topology import (
     SEPARATE,
     Bridge,
@@ -101,7 +101,7 @@ def _moved(reuse: SectionReuse, topology: Topology, moves: Iterable[Move]) -> _M
                 continue
             host = find_current_host(moves_by_node[node], places.get(node, ""), switch)
             source_host = max((move.number, move.host) for move in moves_by_node[node])[1]
-            former_bridge = None if source_host == host else stand_in(switch, source_host)
+            former_bridge = None if source_host in (host, CLUSTER) else stand_in(switch, source_host)
             if former_bridge is not None:
                 former.add((end, former_bridge))
             bridge = None if host == places.get(node) else stand_in(switch, host)
@@ -125,7 +125,7 @@ def find_current_host(moves: Iterable[Move], home: str, base: str) -> str:
     the node never ran on the migration's source host.
     """
     valid = sorted((move for move in moves if move.base == base), key=lambda move: -move.number)
-    visited_hosts = {home}
+    visited_hosts = {home, CLUSTER}
     while reached := {move.to for move in valid if move.host in visited_hosts} - visited_hosts:
         visited_hosts |= reached
     return next((move.to for move in valid if move.host in visited_hosts), home)

@@ -1,0 +1,1 @@
+"""Recovery from failures: a host boots without the database, and a VM follows a restart on any host."""

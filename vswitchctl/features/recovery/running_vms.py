@@ -1,0 +1,94 @@
+"""List the VMs that run on this host, and search for the same VMs on other hosts."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterator
+from typing import Final, NamedTuple
+
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.errors import VswitchctlError
+from vswitchctl.memo import Latest
+from vswitchctl.model.document.placement import layout_parts, placement
+from vswitchctl.model.state.domains import Domain, ObservedDomains
+from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.topology import Topology, Vm
+from vswitchctl.model.views.vms import VmView
+from vswitchctl.time_scale import scaled
+
+LOG = logging.getLogger(__name__)
+
+REPLY_TIMEOUT: Final = scaled(5.0)
+
+
+class RunningVm(NamedTuple):
+    """A VM that runs on this host. `host` is the host to which the topology assigns the VM."""
+
+    stored: Stored
+    name: str
+    node: Vm
+    domain: Domain
+    host: str
+
+    @property
+    def taps(self) -> set[tuple[str, str]]:
+        """Return (VM's UUID, TAP device) for each NIC that is in the topology."""
+        return {(self.domain.uuid, nic.device) for nic in self.domain.interfaces if nic.mac in self.node.nics}
+
+
+def _index_vms(topology: Topology) -> dict[str, list[tuple[str, Vm, str]]]:
+    """Map the name or UUID of each libvirt domain to its nodes and their hosts."""
+    places, index = placement(topology), dict[str, list[tuple[str, Vm, str]]]()
+    for name, node in topology.nodes.items():
+        if type(node) is Vm:
+            index.setdefault(node.domain, []).append((name, node, places.get(name, "")))
+    return index
+
+
+class RunningVms:
+    """Matches the running libvirt domains with the nodes of the topologies. The class is not thread-safe."""
+
+    def __init__(self) -> None:
+        self._indexes: dict[str, Latest[dict[str, list[tuple[str, Vm, str]]]]] = {}
+
+    def find(self, host: str, intent: Intent, observed: ObservedDomains) -> Iterator[RunningVm]:
+        domains = [domain for domain in observed.domains if domain.runs]
+        self._indexes = {
+            name: self._indexes.get(name) or Latest(_index_vms, layout_parts)
+            for name, stored in intent.items()
+            if domains and stored.concerns(host)
+        }
+        for topology, build_index in self._indexes.items():
+            index = build_index(intent[topology].topology)
+            for domain in domains:
+                for name, node, place in (*index.get(domain.name, ()), *index.get(domain.uuid, ())):
+                    if (vm := RunningVm(intent[topology], name, node, domain, place or host)).taps:
+                        yield vm
+
+
+def ask_for_running_nics(peers: Peers, hosts: Collection[str]) -> dict[str, set[tuple[str, str, str]]]:
+    """Return the running NICs that each host regards as its own, as (topology, network, MAC address).
+
+    The result omits the hosts that do not reply.
+    """
+    nics = {}
+    for host, reply in peers.ask_all(PeerRequest("/api/v1/vms", seconds=REPLY_TIMEOUT), hosts).items():
+        try:
+            vms = [VmView.model_validate_json(line) for line in reply.result().lines()]
+        except (VswitchctlError, ValueError) as error:
+            LOG.debug("host %s did not list its VMs: %s", host, error)  # `status` reports a silent host.
+            continue
+        nics[host] = {
+            (nic.topology, nic.network, nic.mac)
+            for vm in vms
+            for nic in vm.nics
+            if vm.state == "running" and nic.device
+        }
+    return nics
+
+
+def is_among(vm: RunningVm, nics: Collection[tuple[str, str, str]]) -> bool:
+    """Check whether another host's running NICs include a NIC of the VM."""
+    topology = vm.stored.topology.name
+    return any((topology, interface.network, mac) in nics for mac, interface in vm.node.interfaces.items())

@@ -1,0 +1,123 @@
+"""Look for signs of life from another host. `dead_hosts.py` combines the results of the cluster members."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from math import inf
+from typing import Final
+
+from vswitchctl.cluster.liveness import is_host_alive
+from vswitchctl.cluster.peers import Peers
+from vswitchctl.diagnostics.health.observer import HealthSnapshot
+from vswitchctl.diagnostics.health.underlay_layout import Layout, Layouts
+from vswitchctl.errors import NotFound, Unreachable
+from vswitchctl.features.lan.failover_order import mark
+from vswitchctl.features.lan.vlan_probes import MAX_PROBES_PER_ROUND, VlanPath, probe_paths
+from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.model.views.recovery import LivenessView
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.time_scale import scaled
+from vswitchctl.topology.graph.paths import wires
+
+CACHE_INTERVAL: Final = scaled(1.0)
+"""An observation is cached for this many seconds, because all members request it at about the same time."""
+
+PROBE_TIMEOUT: Final = scaled(0.5)
+
+CONNECT_TIMEOUT: Final = scaled(1.2)
+"""The timeout for a TCP connection. A lost SYN is sent again after one second (RFC 6298)."""
+
+
+class Witness:
+    """Observes the daemons and the heartbeats of other hosts. The class is thread-safe."""
+
+    def __init__(self, loop: LoopHandle, peers: Peers, read_site: Callable[[], Intent]) -> None:
+        self._loop = loop
+        self._peers = peers
+        self._read_site = read_site
+        self._layouts = Layouts()
+        self._locks: dict[str, threading.Lock] = {}
+        self._cache: dict[str, tuple[float, str]] = {}
+
+    def observe(self, host: str) -> LivenessView:
+        """Return whether this host sees a sign of life from `host`. The call can take a few seconds.
+
+        Raises NotFound for an unknown host, and Unreachable if this host's own switch does not work.
+        """
+        if host not in self._peers.registered() and not any(
+            host in stored.hosts for stored in self._read_site().values()
+        ):
+            raise NotFound(f"unknown host '{host}'", "to list the hosts, run: vswitchctl show hosts")
+        with self._locks.setdefault(host, threading.Lock()):
+            observed_at, evidence = self._cache.get(host, (-inf, ""))
+            if time.monotonic() - observed_at > CACHE_INTERVAL:
+                evidence = self._find_evidence(host)
+                self._cache[host] = time.monotonic(), evidence
+        return LivenessView(name=host, seen=bool(evidence), evidence=evidence)
+
+    def _find_evidence(self, host: str) -> str:
+        if host == self._loop.host or is_host_alive(self._peers, host):
+            return "the host's daemon replies"
+        snapshot = self._loop.snapshot()
+        last_pass, ovs = snapshot.last_pass, snapshot.last_pass.ovs
+        if ovs is None or last_pass.stale:
+            raise self._cannot_observe()
+        layouts = list(self._layouts.of(HealthSnapshot(self._loop.host, self._loop.read_intent(), last_pass)))
+        nodes = {
+            (stored.topology.name, node)
+            for stored, layout in layouts
+            for node, place in layout.places.items()
+            if place == host
+        }
+        tunnels = {
+            port
+            for port, (topology, *bridges) in last_pass.desired.tunnels.items()
+            if port in ovs.ofports and any((topology, bridge) in nodes for bridge in bridges)
+        }
+        if tunnels - snapshot.failed_ports:
+            return "the host sends heartbeats in a tunnel"
+        if any(mark(*node) in senders for node in nodes for senders in ovs.heard.values()):
+            return "the host sends heartbeats on the LAN"
+        # Only gateway hosts send heartbeats on a LAN, but every switch replies to a VLAN probe.
+        paths = [
+            path
+            for stored, layout in layouts
+            for path in _shared_vlans(stored, layout, self._loop.host, host)
+            if path.uplink.port in ovs.ofports
+        ][:MAX_PROBES_PER_ROUND]
+        if paths:
+            replies = probe_paths(self._loop.openflow, ovs.ofports, paths, PROBE_TIMEOUT)
+            if not replies:
+                raise self._cannot_observe()
+            return "the host's switch replies on the LAN" if any(replies.values()) else ""
+        # Without a shared network, only the kernel's reply tells a stopped daemon from a dead host.
+        return "the host's kernel replies" if not tunnels and self._does_kernel_reply(host) else ""
+
+    def _does_kernel_reply(self, host: str) -> bool:
+        registration = self._peers.registered().get(host)
+        address, _, port = (registration.address if registration else "").rpartition(":")
+        try:
+            socket.create_connection((address.strip("[]"), int(port)), CONNECT_TIMEOUT).close()
+        except (OSError, ValueError) as error:
+            return isinstance(error, ConnectionRefusedError)
+        return True
+
+    def _cannot_observe(self) -> Unreachable:
+        return Unreachable(
+            f"host {self._loop.host} cannot observe heartbeats, because its own switch is not ready",
+            f"to find the cause, run: vswitchctl doctor --host {self._loop.host}",
+        )
+
+
+def _shared_vlans(stored: Stored, layout: Layout, own_host: str, host: str) -> Iterator[VlanPath]:
+    own_uplinks, peer_uplinks = (
+        [uplink for uplink in layout.uplinks.values() if uplink.place == place] for place in (own_host, host)
+    )
+    for network, lans in wires(stored.topology).lans.items() if own_uplinks and peer_uplinks else ():
+        for own in own_uplinks:
+            for peer in peer_uplinks:
+                if own.name in lans and lans[own.name] == lans.get(peer.name):
+                    yield VlanPath(network, own, peer)

@@ -1,0 +1,167 @@
+"""Database commands with which a cluster member acts in place of a dead host.
+
+These commands change the rows of other hosts, so the database refuses them from a host that is not a member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Any
+
+from vswitchctl.intent.connection import IntentCommand
+from vswitchctl.intent.member_notes import DISPUTE, HANDOVER, LOCK, read_notes, reservation_note
+from vswitchctl.intent.member_rows import guard_unchanged_members
+from vswitchctl.intent.own_rows import moves, read_arrivals, read_members
+from vswitchctl.intent.replica import Replica
+from vswitchctl.intent.row_diff import Operation
+from vswitchctl.intent.tables import ARRIVAL, MEMBER, MOVE
+from vswitchctl.model.document.placement import placement
+from vswitchctl.model.state.members import Member
+from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
+from vswitchctl.model.topology import Vm
+from vswitchctl.topology.queries.current_hosts import find_current_host, find_declared_switches
+
+
+def _where(**columns: object) -> list[list[object]]:
+    return [[name, "==", value] for name, value in columns.items()]
+
+
+def _delete(table: str, **columns: object) -> Operation:
+    return {"op": "delete", "table": table, "where": _where(**columns)}
+
+
+def _guard(table: str, column: str, values: Collection[object], **columns: object) -> Operation:
+    """Return an operation that aborts the transaction unless the matching rows have exactly these values."""
+    return {
+        "op": "wait", "table": table, "timeout": 0, "where": _where(**columns),
+        "columns": [column], "until": "==", "rows": [{column: value} for value in set(values)],
+    }  # fmt: skip
+
+
+class ReassignVmCommand(IntentCommand):
+    """Assigns a dead host's VM to the host that runs the VM. The result says whether anything was written.
+
+    Several members may run this command at the same time, and only the first member succeeds.
+    """
+
+    def __init__(self, replica: Replica, arrival: Arrival, dead_host: str) -> None:
+        self._replica = replica
+        self._arrival = arrival
+        self._dead_host = dead_host
+
+    def run_idl(self, txn: Any) -> None:
+        operations = self._operations()
+        self.result = bool(operations)
+        for operation in operations:
+            txn.add_op(operation)
+
+    def _operations(self) -> list[Operation]:
+        new_host, topology, node = self._arrival[:3]
+        tables, stored = self._replica.tables, self._replica.documents().get(topology)
+        vm = None if stored is None else stored.topology.nodes.get(node)
+        if stored is None or not isinstance(vm, Vm) or self._arrival not in read_arrivals(tables):
+            return []
+        home = placement(stored.topology).get(node, "")
+        base = find_declared_switches(stored.topology).get(node, "")
+        vm_moves = [move for move in moves(tables).get(topology, ()) if move.node == node]
+        if find_current_host(vm_moves, home, base) != self._dead_host:
+            return []
+        numbers = [move.number for move in vm_moves]
+        operations = [
+            _guard(ARRIVAL, "running", [True], host=new_host, topology=topology, node=node),
+            _guard(MOVE, "number", numbers, topology=topology, node=node),
+            _delete(MOVE, host=CLUSTER, topology=topology, node=node),
+        ]
+        if node in stored.declared.nodes or home == new_host:
+            move = Move(CLUSTER, topology, node, max(numbers, default=0) + 1, new_host, base)
+            return [*operations, {"op": "insert", "table": MOVE, "row": move._asdict()}]
+        hosts = {row.host for row in read_members(tables)[topology] if row.domain == vm.domain}
+        if new_host not in hosts:  # The new host must first copy the VM's addresses into its own rows.
+            return []
+        return [*operations, *self._transfer_locks(vm.domain, hosts)]
+
+    def _transfer_locks(self, domain: str, hosts: set[str]) -> Iterator[Operation]:
+        """Make the new host the holder of a VM that joined by name. The locks are never free in between."""
+        new_host, topology = self._arrival[:2]
+        yield _guard(MEMBER, "host", hosts, topology=topology, domain=domain)
+        for host in hosts - {new_host}:
+            yield _delete(MEMBER, host=host, topology=topology, domain=domain)
+        notes = {"topology": topology, "network": "", "name": domain}
+        for kind in (HANDOVER, DISPUTE):
+            yield _delete(MEMBER, **notes, problem=kind)
+        locks = _where(**notes, problem=LOCK)
+        yield {"op": "update", "table": MEMBER, "where": locks, "row": {"host": new_host}}
+
+
+class ReleaseNicsCommand(IntentCommand):
+    """Deletes the NICs and the locks of a lost VM, and reserves each NIC's addresses for its MAC address."""
+
+    def __init__(self, replica: Replica, nics: Collection[Member]) -> None:
+        self._replica = replica
+        self._nics = nics
+
+    def run_idl(self, txn: Any) -> None:
+        tables = self._replica.tables
+        for topology in {nic.topology for nic in self._nics}:
+            for guard in guard_unchanged_members(tables, topology):
+                txn.add_op(guard)
+        intent, notes = self._replica.intent(), read_notes(tables)
+        for nic in self._nics:
+            txn.add_op(_delete(MEMBER, topology=nic.topology, domain=nic.domain))
+            txn.add_op(_delete(MEMBER, topology=nic.topology, network="", name=nic.domain))
+            nodes = intent[nic.topology].topology.nodes.values() if nic.topology in intent else ()
+            # The MAC address of a refused NIC may belong to another VM, which must keep its IP addresses.
+            if not any(isinstance(vm, Vm) and vm.domain == nic.domain and nic.mac in vm.nics for vm in nodes):
+                continue
+            # A waiting replacement VM has other addresses. Its host writes the deleted row again.
+            txn.add_op(_delete(MEMBER, topology=nic.topology, network=nic.network, mac=nic.mac))
+            reservations = notes[nic.topology].reservations if nic.topology in notes else {}
+            if earlier := reservations.get((nic.network, nic.mac)):
+                txn.add_op(earlier.note.deletion())
+            if nic.ip:
+                txn.add_op(reservation_note(nic).insertion())
+
+
+class PruneRecoveriesCommand(IntentCommand):
+    """Deletes the cluster's handovers and reservations that no longer have an effect."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+
+    @property
+    def done(self) -> bool:
+        """Return whether no row is obsolete. The caller must hold the connection's lock."""
+        return not any(self._obsolete_moves()) and not any(self._used_reservations())
+
+    def run_idl(self, txn: Any) -> None:
+        for operation in (*self._obsolete_moves(), *self._used_reservations()):
+            txn.add_op(operation)
+
+    def _obsolete_moves(self) -> Iterator[Operation]:
+        """Yield the deletions for VMs that are back on their original host, or that the file has moved."""
+        for name, all_moves in moves(self._replica.tables).items():
+            cluster_moves = [move for move in all_moves if move.host == CLUSTER]
+            stored = self._replica.documents().get(name) if cluster_moves else None
+            if stored is None:
+                continue
+            homes, bases = placement(stored.topology), find_declared_switches(stored.topology)
+            for move in cluster_moves:
+                home = homes.get(move.node, "")
+                vm_moves = [other for other in all_moves if other.node == move.node]
+                if bases.get(move.node) != move.base or (
+                    find_current_host(vm_moves, home, move.base) == home
+                    and all(other.host != home for other in vm_moves)
+                ):
+                    yield _delete(MOVE, **move._asdict())
+
+    def _used_reservations(self) -> Iterator[Operation]:
+        tables = self._replica.tables
+        if all(row.host != CLUSTER for row in tables[MEMBER].rows.values()):
+            return
+        members = read_members(tables)
+        for topology, notes in read_notes(tables).items():
+            nics = members.get(topology, ())
+            used = {(nic.network, address) for nic in nics for address in (nic.mac, *nic.ip.split())}
+            for (network, mac), (note, addresses) in notes.reservations.items():
+                if any((network, address) in used for address in (mac, *addresses)):
+                    yield note.deletion()

@@ -1,0 +1,154 @@
+"""Keep a copy of a host's database rows on its own disk, so that the host can boot without the database.
+
+The copy is an SQLite file. A change rewrites only the changed rows, and a power cut cannot leave half of a
+change in the file.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+from uuid import UUID
+
+from vswitchctl.drivers.ovsidl.rows import snapshot_row, snapshot_to_json
+from vswitchctl.errors import ApplyError
+from vswitchctl.intent.tables import (
+    CLAIM,
+    CONFIRMATION,
+    FAILED_TUNNEL,
+    HOST,
+    NON_INTENT_TABLES,
+    TOPOLOGY,
+    TUNNEL_KEY,
+)
+
+OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST, TUNNEL_KEY}
+"""The tables that are not saved.
+
+A saved API token could have been revoked, and a failure from before the boot says nothing about a tunnel.
+"""
+
+
+class ChangedRow(NamedTuple):
+    """A row to save. `snapshot` is None for a deleted row, and `columns` is None if all columns are new."""
+
+    table: str
+    uuid: UUID
+    snapshot: bytes | dict[str, Any] | None
+    columns: set[str] | None = None
+
+
+class RowChanges(NamedTuple):
+    rows: list[ChangedRow]
+    replaces_all: bool
+
+
+class UnsavedRows:
+    """Tracks the rows that differ from the copy on disk. Callers must hold the connection's lock."""
+
+    def __init__(self) -> None:
+        self._changed: dict[tuple[str, UUID], set[str] | None] | None = None
+        """The changed columns of each row. The attribute is None if all rows must be saved."""
+
+    @property
+    def exist(self) -> bool:
+        return self._changed != {}
+
+    def note(self, table: str, uuid: UUID, columns: Iterable[str] | None) -> None:
+        """Record a changed row. `columns` is None if the row was added or deleted."""
+        if self._changed is not None and table not in OMITTED_TABLES:
+            earlier = self._changed.get((table, uuid), set())
+            self._changed[table, uuid] = None if columns is None or earlier is None else {*earlier, *columns}
+
+    def note_all(self) -> None:
+        self._changed = None
+
+    def take(self, tables: Any) -> RowChanges | None:
+        """Return the rows to save now, or None.
+
+        A change that awaits confirmation is not saved. If that change disconnects the host from the
+        database, a reboot must not apply the change again.
+        """
+        names = {row.name for row in tables[TOPOLOGY.name].rows.values()}
+        if not self.exist or any(row.topology in names for row in tables[CONFIRMATION].rows.values()):
+            return None
+        changed, self._changed = self._changed, {}
+        if changed is None:
+            rows = [
+                ChangedRow(table, uuid, snapshot_row(row))
+                for table in tables.keys() - OMITTED_TABLES
+                for uuid, row in tables[table].rows.items()
+            ]
+        else:
+            rows = [
+                ChangedRow(table, uuid, None if row is None else snapshot_row(row), columns)
+                for (table, uuid), columns in changed.items()
+                for row in [tables[table].rows.get(uuid)]
+            ]
+        return RowChanges(rows, replaces_all=changed is None)
+
+
+class RowFile:
+    """The file with the saved rows. The methods raise ApplyError if the file is not usable."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def saved_at(self) -> datetime:
+        with self._errors("read"):
+            return datetime.fromtimestamp(self.path.stat().st_mtime, UTC)
+
+    def read(self) -> list[tuple[str, UUID, dict[str, Any]]]:
+        """Return the table, the UUID and the columns of each row."""
+        with self._errors("read"), closing(sqlite3.connect(self.path)) as database:
+            rows = database.execute("SELECT tbl, uuid, columns FROM saved")
+            return [(table, UUID(uuid), json.loads(columns)) for table, uuid, columns in rows]
+
+    def write(self, changes: RowChanges) -> None:
+        """Store all changes in one transaction."""
+        with self._errors("write"):
+            try:
+                self._write(changes)
+            except sqlite3.DatabaseError as error:
+                if error.sqlite_errorcode in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
+                    self.delete()  # The next attempt writes all rows to a new file.
+                raise
+
+    def delete(self) -> None:
+        with self._errors("delete"):
+            self.path.unlink(missing_ok=True)
+
+    def _write(self, changes: RowChanges) -> None:
+        if not self.path.exists():
+            self.path.touch(mode=0o600)
+        with closing(sqlite3.connect(self.path)) as database, database:
+            database.execute("BEGIN")
+            if changes.replaces_all:
+                database.execute("DROP TABLE IF EXISTS saved")
+                database.execute("CREATE TABLE saved (tbl, uuid, columns, PRIMARY KEY (tbl, uuid))")
+            for table, uuid, snapshot, names in changes.rows:
+                key = table, str(uuid)
+                if snapshot is None:
+                    database.execute("DELETE FROM saved WHERE tbl = ? AND uuid = ?", key)
+                    continue
+                statement = (
+                    "REPLACE INTO saved (columns, tbl, uuid) VALUES (?, ?, ?)"
+                    if names is None
+                    else "UPDATE saved SET columns = json_patch(columns, ?) WHERE tbl = ? AND uuid = ?"
+                )
+                database.execute(statement, (json.dumps(snapshot_to_json(snapshot, names)), *key))
+
+    @contextmanager
+    def _errors(self, verb: str) -> Iterator[None]:
+        try:
+            yield
+        except (sqlite3.Error, OSError, ValueError) as error:
+            raise ApplyError(
+                f"cannot {verb} the saved topologies in {self.path}: {error}",
+                "check the disk and its free space. The daemon writes the file again from the database",
+            ) from error
