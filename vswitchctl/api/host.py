@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.doctor.health import findings as health_findings
@@ -28,6 +29,8 @@ from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.migration.forwarding import RemoteMigrations
+from vswitchctl.migration.source_host import find_source_host
 from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.health import is_switch_stopped
@@ -88,6 +91,9 @@ class Host:
         self.migration = MigrationStarter(
             name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted
         )
+        self.find_source_host = partial(find_source_host, loop.domains, local_store, store, peers)
+        self.remote_migrations = partial(RemoteMigrations, local_store, peers)
+        self.is_granted = local_store.is_granted
         self.flows = FlowService(local_store, loop)
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)

@@ -49,11 +49,12 @@ class Relay:
         if scope["type"] != "http" or host is None or scope["state"]["call"] is None:
             await self._app(scope, receive, send)
             return
+        caller, call = scope["state"]["caller"], scope["state"]["call"]
         try:
-            if host in (LOCAL_HOST_ALIAS, self._peers.host):
+            if host in (LOCAL_HOST_ALIAS, self._peers.host) or (call.access.members and not caller.host):
                 responder = self._app
             else:
-                self._check_forwardable(host, scope["state"]["caller"], scope["state"]["call"])
+                self._check_forwardable(host, caller, call)
                 responder = await self._forward(host, tuple(query), Request(scope, receive))
         except VswitchctlError as error:
             responder = problem_response(problem_of(error), {"Retry-After": "1"} if error.retryable else None)

@@ -69,6 +69,23 @@ Bandwidth = Annotated[
 Compressed = Annotated[
     bool, typer.Option("--compressed", help="Compress the VM's memory during the transfer.")
 ]
+CopyDisks = Annotated[
+    bool,
+    typer.Option(
+        "--copy-disks",
+        help=(
+            "Copy the writable disks of a running VM that are not on shared storage. The original files stay "
+            "on the source host."
+        ),
+    ),
+]
+OverwriteDisks = Annotated[
+    bool,
+    typer.Option(
+        "--overwrite-disks",
+        help="Allow --copy-disks to overwrite files on the destination host that no other VM uses.",
+    ),
+]
 Leave = Annotated[
     list[LeftBehind] | None,
     typer.Option(
@@ -90,6 +107,12 @@ def migrate(
         ),
     ],
     to: Annotated[str, typer.Option("--to", metavar="HOST", help="The name of the destination host.")],
+    source: Annotated[
+        str | None,
+        typer.Option(
+            "--from", metavar="HOST", help="The name of the source host. Default: the host of the VM."
+        ),
+    ] = None,
     uri: Annotated[
         str | None,
         typer.Option(
@@ -112,10 +135,14 @@ def migrate(
     post_copy: PostCopy = False,
     bandwidth: Bandwidth = None,
     compressed: Compressed = False,
+    copy_disks: CopyDisks = False,
+    overwrite_disks: OverwriteDisks = False,
     leave: Leave = None,
     json: JsonOption = False,
 ) -> None:
     """Migrate a VM to another host.
+
+    Run the command on the host of the VM, or on any member of the database cluster.
 
     A running VM is migrated live. The VM's ACLs, rate limits and open connections move to the destination
     host. If you press Ctrl-C, the migration is aborted and the VM stays on the source host.
@@ -137,9 +164,14 @@ def migrate(
     request = MigrationRequest(
         to=to, uri=uri, transfer=transfer, tunnelled=tunnelled, tls=tls,
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
+        copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
-    with context.client(ctx) as client, context.client(ctx) as abort_client, _create_progress_bars() as bars:
+    with (
+        context.client(ctx, source) as client,
+        context.client(ctx, source) as abort_client,
+        _create_progress_bars() as bars,
+    ):
         bar = bars.add_task(domain, total=None, said="")
         with ended_by_interrupt(lambda: abort_client.send("DELETE", f"/vms/{quote_name(domain)}/migration")):
             for progress in client.migrate(domain, request):
@@ -182,13 +214,15 @@ def evacuate(
     post_copy: PostCopy = False,
     bandwidth: Bandwidth = None,
     compressed: Compressed = False,
+    copy_disks: CopyDisks = False,
+    overwrite_disks: OverwriteDisks = False,
     leave: Leave = None,
     json: JsonOption = False,
 ) -> None:
     """Migrate all VMs of a host to other hosts.
 
-    The daemon of the source host performs the migrations. Run the command on the source host, or use --url to
-    connect to the source host's daemon. If you press Ctrl-C, the remaining VMs stay on the host.
+    The daemon of the source host performs the migrations. Run the command on the source host, or on any
+    member of the database cluster. If you press Ctrl-C, the remaining VMs stay on the host.
 
     The command does not migrate a VM if the migration would leave any of these resources behind: TPM state,
     UEFI variables, local disks, passed-through devices, secrets or checkpoints. Use the --leave option to
@@ -202,6 +236,7 @@ def evacuate(
     request = EvacuationRequest(
         to=tuple(to or ()), parallel=parallel, tunnelled=tunnelled, tls=tls,
         post_copy=post_copy, bandwidth=bandwidth, compressed=compressed,
+        copy_disks=copy_disks, overwrite_disks=overwrite_disks,
         leave=tuple(resource.value for resource in leave or ()),
     )  # fmt: skip
     results: dict[str, EvacuationProgress] = {}
@@ -255,6 +290,11 @@ def _create_progress_bars() -> Progress:
 
 
 def _update_bar(bars: Progress, bar: TaskID, step: MigrationProgress) -> None:
+    if step.disk_total and not step.total:  # libvirt copies the disks before the memory.
+        disk_bytes = step.disk_total - step.disk_remaining
+        label = f"{step.phase}, disks copied: {disk_bytes / MIB:.0f} of {step.disk_total / MIB:.0f} MiB"
+        bars.update(bar, completed=disk_bytes, total=step.disk_total, said=label)
+        return
     copied = (step.total - step.remaining) / MIB
     label = f"{step.phase}, memory copied: {copied:.0f} of {step.total / MIB:.0f} MiB"
     if step.downtime_ms is not None:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from vswitchctl.intent.migration_grants import MigrationGrantStore
 from vswitchctl.intent.report_store import ReportStore
 from vswitchctl.intent.token_commands import AddTokenCommand, RemoveTokenCommand
 from vswitchctl.intent.topology_store import TopologyStore
+from vswitchctl.intent.tunnel_keys import TunnelKeyStore
 from vswitchctl.model.views.tokens import StoredToken, Tokens
 
 
-class IntentDatabase(TopologyStore, ReportStore):
+class IntentDatabase(TopologyStore, TunnelKeyStore, MigrationGrantStore, ReportStore):
     """A thread-safe OVSDB client for the topologies, host reports and API tokens.
 
     The client reconnects automatically. During an outage, reads use an in-memory replica, and writes raise

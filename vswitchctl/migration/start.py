@@ -122,8 +122,8 @@ class MigrationStarter:
                     continue
                 if host not in (HOME, self._host):
                     raise UserError(
-                        f"the VM or namespace '{guest}' is on host '{host}', not on this host",
-                        f"send the request directly to the daemon of host '{host}'",
+                        f"the VM or namespace '{guest}' is on host '{host}', not on host '{self._host}'",
+                        f"choose the source host with --from {host}",
                     )
                 if isinstance(node, Namespace):
                     raise UserError(
@@ -291,6 +291,12 @@ class MigrationStarter:
 
 def _check_options(way: MigrationWay) -> None:
     """Raise UserError for options that libvirt would refuse only after the migration has started."""
+    if way.overwrite_disks and not way.copy_disks:
+        raise UserError("--overwrite-disks has no effect without --copy-disks", "add --copy-disks")
+    if way.tunnelled and way.copy_disks:
+        raise UserError(
+            "libvirt cannot copy disks in a tunnelled migration", "use --tls instead of --tunnelled"
+        )
     if way.tunnelled and way.post_copy:
         raise UserError(
             "libvirt does not support post-copy in a tunnelled migration", "omit --post-copy or --tunnelled"

@@ -198,6 +198,8 @@ class MemoryService(DeclaredService):
         self.counters = Capability(top=noted(self.tops, lambda *_: self.top_views))
         self.flows = Capability(flows=noted(self.queries, self._flows))
         self.live_drops = Capability(live=noted(self.looked, self._live))
+        self.find_source_host = lambda _name: self.name
+        self.remote_migrations = lambda _host: self.migration
         self.migration = Capability(
             migrate=self._migrate,
             abort=lambda domain: self.asked.append((self._domain(domain), None)),

@@ -10,19 +10,22 @@ import logging
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from http import HTTPStatus
 
 from fastapi import FastAPI
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from vswitchctl.api.dependencies import in_thread
 from vswitchctl.api.http.limits import ApiLimits, Buckets, Slots, site_of, unread
 from vswitchctl.api.http.peer import Peer
 from vswitchctl.api.http.sessions import Sessions
 from vswitchctl.api.problems import URN, problem_of, problem_response
 from vswitchctl.api.roles import Call, Calls
 from vswitchctl.errors import Forbidden, VswitchctlError
+from vswitchctl.intent.migration_grants import GRANT_HEADER, GrantedRequest
 from vswitchctl.model.state.hosts import TENANT_HEADER
 from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.model.views.common import Problem
@@ -79,7 +82,10 @@ class Guard:
             await caller.response(headers)(scope, receive, send)
             return
         call = self._find(scope)
-        refusal = self._check_limits(caller) or _check_permissions(caller, call)
+        refusal = self._check_limits(caller)
+        if refusal is None and await self._has_grant(caller, call, scope, headers):
+            caller = replace(caller, role=Role.OPERATOR)
+        refusal = refusal or _check_permissions(caller, call)
         if refusal is not None:
             _audit(caller, peer, scope, call, refusal.problem.status)
             await refusal.response(headers)(scope, receive, send)
@@ -101,6 +107,17 @@ class Guard:
             )
         except VswitchctlError as error:
             return Refusal(problem_of(error), {"Retry-After": "1"} if error.retryable else {})
+
+    async def _has_grant(self, caller: Caller, call: Call | None, scope: Scope, headers: Headers) -> bool:
+        """Return whether the caller is a database member that has stored a grant for this request."""
+        if not caller.host or call is None or not call.access.members or GRANT_HEADER not in headers:
+            return False
+        host = self._api.state.host
+        request = GrantedRequest(caller.host, host.name, scope["method"], scope["path"])
+        with self._concurrent.held(caller.account):
+            return await in_thread(
+                self._api.state.waiting, partial(host.is_granted, request, headers[GRANT_HEADER])
+            )
 
     def _authenticate_token(self, peer: Peer, headers: Headers) -> Caller | None:
         """Return the caller that the bearer token identifies, or None if there is no valid token.

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
 from http import HTTPStatus
-from typing import Any
+from typing import Annotated, Any
 
 from anyio import CancelScope, CapacityLimiter, to_thread
+from fastapi import Depends, Query, Request
 from fastapi.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_thread
+from vswitchctl.api.host import Host
+from vswitchctl.api.host_proxy import LOCAL_HOST_ALIAS
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
 from vswitchctl.errors import VswitchctlError
+from vswitchctl.migration.forwarding import RemoteMigrations, check_forwarded_uris
+from vswitchctl.migration.start import MigrationStarter
 from vswitchctl.model.views.common import View
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
@@ -25,6 +31,32 @@ from vswitchctl.model.views.vms import (
 router = noun_router("vms")
 
 NDJSON = "application/x-ndjson"
+
+
+async def _get_source_host(
+    request: Request,
+    host: Annotated[
+        str | None,
+        Query(
+            description=(
+                "The source host. `.` means the host that receives the request. Only a member of the "
+                "database cluster can control another host. Default: the host of the VM for a migration, "
+                "and `.` for an evacuation."
+            )
+        ),
+    ] = None,
+) -> str | None:
+    """Return the source host that the request names. A request from another host is never forwarded."""
+    return LOCAL_HOST_ALIAS if caller_of(request).host else host
+
+
+SourceDep = Annotated[str | None, Depends(_get_source_host)]
+
+
+def _migrations_of(host: Host, source: str | None, domain: str = "") -> MigrationStarter | RemoteMigrations:
+    """Return the object that controls the migrations of the host `source`, or of the host of `domain`."""
+    source = source or (host.find_source_host(domain) if domain else host.name)
+    return host.migration if source in (LOCAL_HOST_ALIAS, host.name) else host.remote_migrations(source)
 
 
 def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
@@ -40,25 +72,36 @@ def _describe_stream(view: type[View]) -> dict[int | str, dict[str, Any]]:
     response_class=StreamingResponse,
     responses=_describe_stream(MigrationProgress),
 )
+@access(members=True)
 async def migrate(
-    domain: str, request: MigrationRequest, host: HostDep, waiting: WaitingDep
+    domain: str,
+    request: MigrationRequest,
+    http_request: Request,
+    host: HostDep,
+    source: SourceDep,
+    waiting: WaitingDep,
 ) -> StreamingResponse:
     """Live-migrate a VM to another host, and stream one line of JSON for each step.
 
     Closing the connection aborts the migration. If the VM is not running, only its definition is migrated,
     and its disks must already be on the destination host.
     """
-    return await _start_progress_stream(waiting, lambda: host.migration.migrate(domain, request))
+    if caller_of(http_request).host:
+        check_forwarded_uris(request)
+    return await _start_progress_stream(
+        waiting, lambda: _migrations_of(host, source, domain).migrate(domain, request)
+    )
 
 
 @router.delete("/vms/{domain}/migration", operation_id="abort_migration", status_code=HTTPStatus.NO_CONTENT)
-def abort(domain: str, host: HostDep) -> None:
-    """Abort the migration of a VM. The VM stays on this host.
+@access(members=True)
+def abort(domain: str, host: HostDep, source: SourceDep) -> None:
+    """Abort the migration of a VM. The VM stays on the source host.
 
     This also works for a migration that was started with another tool, such as virsh. If the migration has a
     progress stream, the stream reports the end of the migration.
     """
-    host.migration.abort(domain)
+    _migrations_of(host, source, domain).abort(domain)
 
 
 @router.post(
@@ -67,23 +110,27 @@ def abort(domain: str, host: HostDep) -> None:
     response_class=StreamingResponse,
     responses=_describe_stream(EvacuationProgress),
 )
-async def evacuate(request: EvacuationRequest, host: HostDep, waiting: WaitingDep) -> StreamingResponse:
-    """Migrate all VMs of this host to other hosts, a few VMs at a time.
+@access(members=True)
+async def evacuate(
+    request: EvacuationRequest, host: HostDep, source: SourceDep, waiting: WaitingDep
+) -> StreamingResponse:
+    """Migrate all VMs of a host to other hosts, a few VMs at a time.
 
     The stream has one line for each step of each VM. If a VM cannot be migrated, its last line has the phase
     'failed' and gives the reason. Closing the connection aborts the migrations in progress.
     """
-    return await _start_progress_stream(waiting, lambda: host.migration.evacuate(request))
+    return await _start_progress_stream(waiting, lambda: _migrations_of(host, source).evacuate(request))
 
 
 @router.delete("/evacuation", operation_id="abort_evacuation", status_code=HTTPStatus.NO_CONTENT)
-def abort_evacuation(host: HostDep) -> None:
-    """Abort the evacuation of this host: abort the migrations in progress, and start no new migrations.
+@access(members=True)
+def abort_evacuation(host: HostDep, source: SourceDep) -> None:
+    """Abort the evacuation of a host: abort the migrations in progress, and start no new migrations.
 
     VMs that have already moved are not migrated back. The progress stream of the evacuation reports that the
     evacuation has ended.
     """
-    host.migration.abort_evacuation()
+    _migrations_of(host, source).abort_evacuation()
 
 
 async def _start_progress_stream(

@@ -26,7 +26,9 @@ NVRAM: Final = "/var/lib/libvirt/qemu/nvram"
 REMEDIES: Final[Mapping[Belonging, str]] = {
     "tpm": "start the VM first, because libvirt transfers the TPM state only for a running VM",
     "nvram": "start the VM first, because libvirt transfers the UEFI variables only for a running VM",
-    "disks": "copy the disks to the same paths on the destination host",
+    "disks": (
+        "copy the disks to the same paths on the destination host (--copy-disks works only for a running VM)"
+    ),
     "devices": "remove the host devices from the VM's XML: virsh detach-device --config",
     "secrets": "define the secrets on the destination host: virsh secret-define, virsh secret-set-value",
     "checkpoints": "delete the checkpoints: virsh checkpoint-delete --metadata",
@@ -68,7 +70,7 @@ def find_local_items(domain: Any, there: Callable[[], Any]) -> tuple[LocalItem, 
             f"start the VM, or discard the saved memory image: virsh managedsave-remove {domain.name()}",
         )
     root = xml.read(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
-    pools = _Pools(domain.connect())
+    pools = Pools(domain.connect())
     items += [*_tpms(root, domain.UUIDString()), *_nvram(root, domain.name())]
     items += [*_disks(root, pools), *_devices(root)]
     secrets = sorted({item.get("uuid") or item.get("usage") or "?" for item in root.iter("secret")})
@@ -145,7 +147,7 @@ def _nvram(root: ET.Element, name: str) -> Iterator[LocalItem]:
         yield LocalItem("nvram", f"the UEFI variables in {path}")
 
 
-class _Pools:
+class Pools:
     """The storage pools of a libvirt connection."""
 
     def __init__(self, connection: Any) -> None:
@@ -162,7 +164,7 @@ class _Pools:
             return False
 
 
-def _disks(root: ET.Element, pools: _Pools) -> Iterator[LocalItem]:
+def _disks(root: ET.Element, pools: Pools) -> Iterator[LocalItem]:
     """Yield the domain's disks, file systems and persistent memory that are not on shared storage.
 
     CD-ROM images are included, because a domain does not start if its image is missing.
@@ -185,7 +187,7 @@ def _disks(root: ET.Element, pools: _Pools) -> Iterator[LocalItem]:
             yield LocalItem("disks", f"persistent memory {path.text}")
 
 
-def _describe_local_source(source: ET.Element, pools: _Pools) -> Iterator[str]:
+def _describe_local_source(source: ET.Element, pools: Pools) -> Iterator[str]:
     """Yield the path or description of a disk's storage, unless the storage is shared.
 
     A block device always counts as local, because the XML does not show whether the device is shared.

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import closing
 from typing import Any, Final
 
 import libvirt
 
+from vswitchctl.drivers.libvirt.disk_copy import delete_incomplete_copies, plan_disk_copies
 from vswitchctl.drivers.libvirt.local_vm_state import (
     LocalItem,
     find_local_items,
@@ -67,17 +68,30 @@ def migrate(domain: Any, uri: str, request: MigrationRequest) -> Generator[Migra
         belongings = find_local_items(domain, destination)
         refuse_unaccepted_losses(name, belongings, request.leave)
         autostart = bool(domain.autostart())
+        copies = []
+        if running and request.copy_disks:
+            copies = plan_disk_copies(domain, destination, overwrite=request.overwrite_disks)
+        disks = [copy.target for copy in copies]
         progress = MigrationProgress(phase="starting")
         try:
-            for progress in _run_migration(domain, uri, request, running=running):
-                if progress.phase != "done":
-                    yield progress
+            with closing(_run_migration(domain, uri, request, disks, running=running)) as steps:
+                for progress in steps:
+                    if progress.phase != "done":
+                        yield progress
         except Aborted:
             raise
         except UserError:
             _check_name_conflict(destination, uri, name, uuid)
             raise
+        finally:
+            if progress.phase != "done":
+                delete_incomplete_copies(domain, destination, copies)
         notes = [] if running else undefine(domain, name, belongings)
+        notes += [
+            f"disk {copy.target} was copied, and the outdated original remains on the source host: "
+            f"{copy.source_path}"
+            for copy in copies
+        ]
         if autostart:
             notes += _enable_autostart(destination, name, uuid)
         yield progress.model_copy(update={"notes": tuple(notes)})
@@ -145,14 +159,22 @@ def _enable_autostart(destination: _Destination, name: str, uuid: str) -> list[s
 
 
 def _run_migration(
-    domain: Any, uri: str, request: MigrationRequest, *, running: bool
+    domain: Any, uri: str, request: MigrationRequest, disks: Sequence[str], *, running: bool
 ) -> Generator[MigrationProgress]:
-    """Run the migration in a thread and yield its progress, with the phase 'done' at the end."""
+    """Run the migration in a thread and yield its progress, with the phase 'done' at the end.
+
+    `disks` names the disks to copy, such as 'vda'.
+    """
     failure: list[libvirt.libvirtError] = []
+    parameters, flags = _parameters(request), _flags(request, running=running)
+    # Without a list of disks, the flag would also copy each disk on shared storage onto itself.
+    if disks:
+        parameters[libvirt.VIR_MIGRATE_PARAM_MIGRATE_DISKS] = list(disks)
+        flags |= libvirt.VIR_MIGRATE_NON_SHARED_DISK
 
     def move() -> None:
         try:
-            domain.migrateToURI3(uri, _parameters(request), _flags(request, running=running))
+            domain.migrateToURI3(uri, parameters, flags)
         except libvirt.libvirtError as error:
             failure.append(error)
 
@@ -184,12 +206,16 @@ def _run_migration(
     if failure and failure[0].get_error_code() == libvirt.VIR_ERR_OPERATION_ABORTED:
         raise Aborted("the migration was aborted", "the VM stays on the source host")
     if failure:
-        raise UserError(f"libvirt could not migrate the VM: {failure[0]}", "the VM stays on the source host")
+        remedy = "the VM stays on the source host"
+        if failure[0].get_error_code() == libvirt.VIR_ERR_MIGRATE_UNSAFE and not request.copy_disks:
+            remedy += ". If the disks of the VM are not on shared storage, add --copy-disks"
+        raise UserError(f"libvirt could not migrate the VM: {failure[0]}", remedy)
     # Omit the VM's downtime from the last progress report, because it is only an estimate.
     # If the migration was too fast to collect statistics, report the VM's memory size as copied.
     final_values = {
         "phase": "done",
         "remaining": 0,
+        "disk_remaining": 0,
         "downtime_ms": None,
         "seconds": time.monotonic() - started_at,
     }
@@ -232,13 +258,15 @@ def _poll_progress(
     except libvirt.libvirtError:  # Keep the last known progress if the migration has just ended.
         return last
     seconds = time.monotonic() - began
-    # Update only the elapsed time if memory copying has not started yet or has already ended.
-    if not stats.get("memory_total"):
+    # Update only the elapsed time if copying has not started yet or has already ended.
+    if not stats.get("memory_total") and not stats.get("disk_total"):
         return last.model_copy(update={"seconds": seconds})
     return MigrationProgress(
         phase="copying" if last.phase == "starting" else last.phase,
-        total=int(stats["memory_total"]),
+        total=int(stats.get("memory_total", 0)),
         remaining=int(stats.get("memory_remaining", 0)),
+        disk_total=int(stats.get("disk_total", last.disk_total)),
+        disk_remaining=int(stats.get("disk_remaining", 0)),
         downtime_ms=stats.get(libvirt.VIR_DOMAIN_JOB_DOWNTIME),
         seconds=seconds,
     )

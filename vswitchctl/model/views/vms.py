@@ -143,6 +143,20 @@ class MigrationWay(RequestBody):
         description="The maximum bandwidth of the memory transfer, in MiB per second. Default: no limit.",
     )
     compressed: bool = False
+    copy_disks: bool = Field(
+        False,
+        description=(
+            "If true, copy the writable disks of a running VM that are not on shared storage. The original "
+            "files stay on the source host. Default: false."
+        ),
+    )
+    overwrite_disks: bool = Field(
+        False,
+        description=(
+            "If true, `copy_disks` may overwrite files on the destination host that no other VM uses. "
+            "Default: false."
+        ),
+    )
     leave: tuple[Belonging, ...] = Field(
         (),
         description=(
@@ -202,6 +216,8 @@ class MigrationProgress(View):
     phase: Literal["waiting", "starting", "copying", "post-copy", "done", "failed"]
     total: int = 0
     remaining: int = 0
+    disk_total: int = Field(0, description="The bytes of disk data that the migration copies.")
+    disk_remaining: int = Field(0, description="The bytes of disk data that have not been copied yet.")
     downtime_ms: int | None = None
     seconds: float = 0.0
     error: str = Field("", description="The reason why the migration failed.")

@@ -1,0 +1,155 @@
+"""Select the disks that a live migration copies, and protect the files of the destination host.
+
+libvirt creates a missing disk image in the storage pool of its directory, and overwrites an existing image
+without a warning (qemuMigrationDstPrecreateStorage in src/qemu/qemu_migration.c).
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+import xml.etree.ElementTree as ET
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import PurePath
+from typing import Any, Final, NamedTuple
+
+import libvirt
+
+from vswitchctl.drivers.libvirt import xml
+from vswitchctl.drivers.libvirt.local_vm_state import SHARED_POOLS, Pools
+from vswitchctl.drivers.libvirt.shared_storage import is_shared
+from vswitchctl.errors import Conflict, UserError
+from vswitchctl.time_scale import scaled
+
+LOG = logging.getLogger(__name__)
+
+POOL_TIMEOUT: Final = scaled(10.0)
+POOL_RETRY_INTERVAL: Final = 0.2
+"""libvirt refuses to refresh a pool while a parallel migration creates a volume, so a refresh is retried."""
+
+
+class DiskCopy(NamedTuple):
+    """A disk to copy, such as 'vda', with its pool and volume on the destination host.
+
+    `is_new` is true if the volume did not exist before the migration.
+    """
+
+    target: str
+    source_path: str
+    pool: Any
+    volume: str
+    is_new: bool
+
+
+def plan_disk_copies(domain: Any, destination: Callable[[], Any], *, overwrite: bool) -> list[DiskCopy]:
+    """Return the writable disks of a running VM that are not on shared storage.
+
+    Raise UserError if a disk cannot be copied, or if the copy would destroy data on the destination host.
+    """
+    copies = []
+    for target, path, pool_name in _find_local_disks(domain):
+        pool, volume = _open_pool(destination(), target, path, pool_name), PurePath(path).name
+        is_new = volume not in pool.listVolumes()
+        if not is_new:
+            _check_volume_is_unused(destination(), pool, volume, domain.UUIDString())
+            if not overwrite:
+                raise Conflict(
+                    f"cannot copy disk {target}, because {path} already exists on the destination host",
+                    "if that file is an outdated copy of the disk, add --overwrite-disks",
+                )
+        copies.append(DiskCopy(target, path, pool, volume, is_new))
+    return copies
+
+
+def delete_incomplete_copies(domain: Any, destination: Callable[[], Any], copies: Iterable[DiskCopy]) -> None:
+    """Delete the volumes that a failed migration has created, if the VM is active only on this host."""
+    for copy in (copy for copy in copies if copy.is_new):
+        try:
+            active_vms = destination().listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE)
+            has_stayed = domain.state()[0] == libvirt.VIR_DOMAIN_RUNNING
+            if not has_stayed or domain.UUIDString() in (vm.UUIDString() for vm in active_vms):
+                return
+            if copy.volume in copy.pool.listVolumes():
+                _check_volume_is_unused(destination(), copy.pool, copy.volume, domain.UUIDString())
+                copy.pool.storageVolLookupByName(copy.volume).delete()
+        except (libvirt.libvirtError, Conflict) as error:
+            LOG.warning(
+                "an incomplete copy of %s may remain on the destination host: %s", copy.source_path, error
+            )
+
+
+def _find_local_disks(domain: Any) -> Iterator[tuple[str, str, str]]:
+    """Yield (target, path, pool name) for each disk to copy. The pool name is empty for a plain file."""
+    connection = domain.connect()
+    for disk in xml.read(domain.XMLDesc()).findall("./devices/disk"):
+        source, target = disk.find("source"), disk.findall("target")[0].attrib["dev"]
+        is_private = disk.find("readonly") is None and disk.find("shareable") is None
+        if source is None or not is_private or disk.get("type") == "network":
+            continue
+        if pool := source.get("pool"):
+            if not Pools(connection).shares(pool, volume := source.attrib["volume"]):
+                yield (
+                    target,
+                    connection.storagePoolLookupByName(pool).storageVolLookupByName(volume).path(),
+                    pool,
+                )
+        elif disk.get("type") != "file":
+            raise UserError(
+                f"cannot copy disk {target}, because vswitchctl cannot tell whether the hosts share a disk "
+                f"of the type '{disk.get('type')}'",
+                "choose the disks yourself: virsh migrate --live --copy-storage-all --migrate-disks DISKS",
+            )
+        elif (path := source.get("file")) and not is_shared(path):
+            yield target, path, ""
+
+
+def _open_pool(destination: Any, target: str, path: str, name: str) -> Any:
+    """Return the destination host's storage pool for a disk, with an up-to-date list of volumes."""
+    directory = str(PurePath(path).parent)
+    try:
+        pool = (
+            destination.storagePoolLookupByName(name)
+            if name
+            else destination.storagePoolLookupByTargetPath(directory)
+        )
+    except libvirt.libvirtError as error:
+        raise UserError(
+            f"cannot copy disk {target}, because the destination host has no storage pool for "
+            f"{directory}: {error}",
+            f"on the destination host, run: virsh pool-create-as {name or 'NAME'} dir "
+            f"--target {directory} --build",
+        ) from error
+    if xml.read(pool.XMLDesc()).get("type") in SHARED_POOLS:
+        raise UserError(
+            f"cannot copy disk {target}, because pool '{pool.name()}' of the destination host is on shared "
+            "storage, and may contain the original disk",
+            "omit --copy-disks",
+        )
+    deadline = time.monotonic() + POOL_TIMEOUT
+    while True:
+        try:
+            pool.refresh()
+        except libvirt.libvirtError:
+            if time.monotonic() > deadline or not pool.isActive():
+                raise
+            time.sleep(POOL_RETRY_INTERVAL)
+        else:
+            return pool
+
+
+def _check_volume_is_unused(destination: Any, pool: Any, volume: str, own_uuid: str) -> None:
+    """Raise Conflict if another VM on the destination host has the volume as a disk."""
+    path = pool.storageVolLookupByName(volume).path()
+
+    def is_volume(source: ET.Element) -> bool:
+        is_named = (source.get("pool"), source.get("volume")) == (pool.name(), volume)
+        return is_named or path in (source.get("file"), source.get("dev"))
+
+    for vm in destination.listAllDomains():
+        sources = xml.read(vm.XMLDesc()).findall("./devices/disk//source")
+        if vm.UUIDString() != own_uuid and any(map(is_volume, sources)):
+            raise Conflict(
+                f"cannot copy a disk to {path}, because VM '{vm.name()}' on the destination host "
+                "uses that file",
+                "rename the disk image of one of the two VMs",
+            )
