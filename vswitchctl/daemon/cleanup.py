@@ -8,10 +8,12 @@ from contextlib import ExitStack, closing
 from vswitchctl.daemon.single_instance import single_instance
 from vswitchctl.drivers.dnsmasq.driver import ServiceDriver
 from vswitchctl.drivers.netlink import NetlinkDriver
+from vswitchctl.drivers.netlink.wireguard.device import delete_device
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver
 from vswitchctl.drivers.processes.database_file import find_program
 from vswitchctl.drivers.processes.embedded import Embedded, system_ovs_running
-from vswitchctl.errors import UserError
+from vswitchctl.errors import ApplyError, UserError
+from vswitchctl.features.encryption.keys import KeyFiles
 from vswitchctl.model.state.host_protection import ForeignDevices
 from vswitchctl.model.state.resources import NetlinkState, ObservedOvs, OvsState
 from vswitchctl.pipeline.app import load_apps
@@ -36,10 +38,20 @@ def delete_networks(settings: Settings) -> list[str]:
     settings.make_directories()
     has_switch, has_libvirt = _start_switch(settings), _can_load_libvirt()
     if has_switch and has_libvirt:
-        return _delete_with_loop(settings)
+        return _delete_with_loop(settings) + _delete_wireguard(settings)
     with single_instance():
         foreign = _delete_libvirt_networks(settings) if has_libvirt else ForeignDevices(has_all_uplinks=True)
-        return _delete_devices(settings, has_switch, foreign)
+        return _delete_devices(settings, has_switch, foreign) + _delete_wireguard(settings)
+
+
+def _delete_wireguard(settings: Settings) -> list[str]:
+    """Delete the WireGuard device and its keys, and return a message if that fails."""
+    try:
+        delete_device()
+        KeyFiles(settings.state_dir).delete()
+    except (ApplyError, OSError) as error:
+        return [f"WireGuard: {error}"]
+    return []
 
 
 def _start_switch(settings: Settings) -> bool:

@@ -80,6 +80,7 @@ def serve_api(
         store=local_store,
         peers=peers,
         appctl=appctl,
+        state_dir=settings.state_dir,
         record_event=journal.record,
         subscribe=notifier.subscribe,
     )

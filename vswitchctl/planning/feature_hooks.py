@@ -28,6 +28,8 @@ class HostCheck:
     """
 
     topology: Topology
+    """The part of the topology that runs on this host."""
+    whole_topology: Topology
     facts: Facts
     ovs: ObservedOvs
     read_qdiscs: Callable[[], Mapping[str, str]]

@@ -347,6 +347,7 @@ class Planner:
         refuse_used_uplinks(candidate, uplinks, ovs, live_reads.read(devices.uses), facts.moved)
         check = HostCheck(
             topology=local_topology,
+            whole_topology=candidate.topology,
             facts=facts,
             ovs=ovs,
             read_qdiscs=live_reads.read(devices.qdiscs),

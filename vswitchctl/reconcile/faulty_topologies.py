@@ -24,6 +24,7 @@ from vswitchctl.model.state.resources import (
     TunnelEnds,
 )
 from vswitchctl.reconcile.device_diff import WiringPlan, lost_uplinks
+from vswitchctl.topology.queries.encryption import is_inner_address
 
 State = TypeVar("State", NetlinkState, OvsState)
 
@@ -37,8 +38,15 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
         for key, port in ovs.owned.ports.items()
         if port.tunnel is not None and port.owner.topology == topology
     ]
+    owner = Owner(topology, f"hosts/{host}")
+    is_encrypted = any(is_inner_address(spec.local) for spec, _ in tunnels)
     for underlay in netlink.owned.underlays.values():
         for address in sorted(underlay.addresses | underlay.on_device):
+            # An encrypted tunnel port does not show which underlay address it needs, so keep all addresses.
+            if is_encrypted:
+                all_routes = tuple(sorted(underlay.kernel_routes, key=str))
+                yield TunnelEnds(owner, underlay.device, address, 0, (), (), all_routes)
+                continue
             local = ip_interface(address).ip
             matching = [
                 (spec, userspace) for spec, userspace in tunnels if ip_interface(spec.local).ip == local
@@ -51,7 +59,6 @@ def held_ends(topology: str, host: str, netlink: ObservedNetlink, ovs: ObservedO
                 for table in (underlay.routes, underlay.kernel_routes)
             )
             udp_ports = tuple(sorted({spec.port for spec, userspace in matching if userspace}))
-            owner = Owner(topology, f"hosts/{host}")
             yield TunnelEnds(owner, underlay.device, address, 0, routes, udp_ports, kernel_routes)
 
 

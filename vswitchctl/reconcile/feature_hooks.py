@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, ClassVar, Protocol
 
 from vswitchctl.cluster.peers import Peers
@@ -36,6 +37,8 @@ class RuntimeContext:
     """The database from which workers read this host's topologies."""
     peers: Peers
     appctl: Unixctl
+    state_dir: Path
+    """The directory for files that must survive a reboot."""
     record_event: Callable[[NewEvent], object]
     subscribe: Callable[[Callable[[], None]], None]
     """Register a callback that runs when libvirt, a network device or a database reports a change.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from types import SimpleNamespace
 
 from vswitchctl.feature import FEATURES_PACKAGE
@@ -16,13 +17,14 @@ def feature_subclasses(base: type) -> set[type]:
     }
 
 
-def test_the_hooks_create_every_worker_and_an_announcer_for_every_source() -> None:
+def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_path: Path) -> None:
     subscribers = []
     context = RuntimeContext(
         loop=SimpleNamespace(host="hv1"),
         store=SimpleNamespace(read=dict),
         peers=None,
         appctl=None,
+        state_dir=tmp_path,
         record_event=print,
         subscribe=subscribers.append,
     )

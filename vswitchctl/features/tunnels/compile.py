@@ -20,12 +20,15 @@ from vswitchctl.model.document.placement import TunnelEnd, placement, tunnel_add
 from vswitchctl.model.state.resources import OvsPortSpec, Owner, PortKey, RouteSpec, TunnelEnds, TunnelSpec
 from vswitchctl.model.topology import Host, Topology, link_name
 from vswitchctl.topology.graph.paths import pair
+from vswitchctl.topology.queries.encryption import encrypted_overlays, inner_address
 
 
 class Tunnel(NamedTuple):
     """A tunnel port that connects a local bridge to a bridge on another host.
 
     `towards` is the name of the remote bridge. `owner` identifies the topology link that declares the tunnel.
+    `peer_address` is the underlay address of the remote host. If the tunnel is encrypted, `spec` has the
+    addresses inside WireGuard instead.
     """
 
     bridge: str
@@ -33,6 +36,7 @@ class Tunnel(NamedTuple):
     kind: str
     spec: TunnelSpec
     owner: Owner
+    peer_address: str
 
 
 def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
@@ -41,16 +45,18 @@ def tunnels(topology: Topology, here: Topology, host: str) -> Iterator[Tunnel]:
     `here` is the part of the topology that runs on `host`.
     """
     places, peer_ends = placement(topology), _group_tunnel_ends(topology)
-    addresses = tunnel_addresses(topology)
+    underlay = tunnel_addresses(topology)
+    addresses = {name: inner_address(name) for name in underlay} if encrypted_overlays(topology) else underlay
     for end in tunnel_ends(topology):
         if end.bridge not in here.nodes:
             continue
         for remote_end in peer_ends[end.mesh or end.link]:
             if places.get(remote_end.bridge, host) == host:
                 continue
-            spec = TunnelSpec(addresses.get(host, ""), addresses.get(places[remote_end.bridge], ""), end.port)
+            peer = places[remote_end.bridge]
+            spec = TunnelSpec(addresses.get(host, ""), addresses.get(peer, ""), end.port)
             owner = Owner(topology.name, f"links/{link_name(topology.links[end.link])}")
-            yield Tunnel(end.bridge, remote_end.bridge, end.kind, spec, owner)
+            yield Tunnel(end.bridge, remote_end.bridge, end.kind, spec, owner, underlay.get(peer, ""))
 
 
 def _group_tunnel_ends(topology: Topology) -> defaultdict[str | int, list[TunnelEnd]]:
@@ -74,7 +80,7 @@ def tunnel_ends_of(
     """
     host = topology.hosts[name]
     userspace = [tunnel for tunnel in tunnels if tunnel.bridge in in_userspace]
-    kernel_remotes = {tunnel.spec.remote for tunnel in tunnels if tunnel.bridge not in in_userspace}
+    kernel_remotes = {tunnel.peer_address for tunnel in tunnels if tunnel.bridge not in in_userspace}
     if not userspace and not (kernel_remotes and host.underlay):
         return None
     return TunnelEnds(
@@ -83,7 +89,7 @@ def tunnel_ends_of(
         host.address or "",
         host.mtu,
         routes=tuple(
-            _route_to(host, remote) for remote in sorted({tunnel.spec.remote for tunnel in userspace})
+            _route_to(host, remote) for remote in sorted({tunnel.peer_address for tunnel in userspace})
         ),
         udp_ports=tuple(sorted({tunnel.spec.port for tunnel in userspace})),
         kernel_routes=tuple(

@@ -14,6 +14,7 @@ from vswitchctl.model.state.host_facts import PingResult
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import Device
 from vswitchctl.model.topology import Host
+from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, WIREGUARD_PORT
 
 
 class Diagnosis(NamedTuple):
@@ -97,7 +98,14 @@ def diagnose_undeclared_underlay(name: str, host: Host, device: str) -> Diagnosi
 
 
 def diagnose_dead_tunnel(
-    own: str, peer: str, address: str, udp_port: int, device: str, echo: PingResult | None
+    own: str,
+    peer: str,
+    address: str,
+    udp_port: int,
+    device: str,
+    echo: PingResult | None,
+    *,
+    is_encrypted: bool = False,
 ) -> Diagnosis:
     """Return the likely cause of a tunnel failure that BFD has detected.
 
@@ -105,13 +113,16 @@ def diagnose_dead_tunnel(
     """
     through = f" through {device}" if device else ""
     if echo is not None and echo.answers:
+        ports = f"UDP port {udp_port}"
+        if is_encrypted:
+            ports = f"UDP port {WIREGUARD_PORT} on the underlay and {ports} on device {WIREGUARD_DEVICE}"
         return Diagnosis(
             (
                 f"the tunnel from {own} to {peer} is down: BFD packets in the tunnel get no reply, "
                 f"although the address {address} replies to pings{through}"
             ),
             (
-                f"Allow UDP port {udp_port} in the firewalls at both ends of the tunnel. Then run "
+                f"Allow {ports} in the firewalls at both ends of the tunnel. Then run "
                 "'vswitchctl doctor' on both hosts."
             ),
         )

@@ -19,6 +19,7 @@ from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.plurals import counted
+from vswitchctl.topology.queries.encryption import encrypted_overlays
 
 MTU_CHECK: Final = "MTU between hosts"
 
@@ -85,7 +86,15 @@ def _dead_tunnel(stored: Stored, facts: HostFacts, peer: str, address: str) -> D
         return None
     device = device_with(stored.topology.hosts[facts.host].address, facts.devices)
     echo = facts.echoes.get(address)
-    return diagnose_dead_tunnel(f"host {facts.host}", f"host {peer}", address, min(ports), device, echo)
+    return diagnose_dead_tunnel(
+        f"host {facts.host}",
+        f"host {peer}",
+        address,
+        min(ports),
+        device,
+        echo,
+        is_encrypted=bool(encrypted_overlays(stored.topology)),
+    )
 
 
 def _error(stored: Stored, host: str, check: str, fault: Diagnosis) -> FindingView:

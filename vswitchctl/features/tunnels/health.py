@@ -31,7 +31,8 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.model.views.health import Blockage, Health, HealthView, host_cause, switch_cause
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.time_scale import scaled
-from vswitchctl.topology.graph.mtu import TUNNEL_OVERHEAD
+from vswitchctl.topology.graph.mtu import tunnel_overhead
+from vswitchctl.topology.queries.encryption import encrypted_overlays
 
 MTU_CAUSE: Final = "underlay-mtu"
 """The ID that groups all underlay MTU faults into one problem in the health report.
@@ -69,6 +70,10 @@ class TunnelGroup:
     @property
     def address(self) -> str:
         return self.layout.addresses[self.peer]
+
+    @property
+    def is_encrypted(self) -> bool:
+        return bool(encrypted_overlays(self.stored.topology))
 
     @property
     def mtu(self) -> int:
@@ -204,7 +209,9 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             blocks=_blocks([*group.failed, *group.starting]),
         )
     if group.failed:
-        reason, remedy = diagnose_dead_tunnel(own, peer, group.address, group.udp_port, group.device, echo)
+        reason, remedy = diagnose_dead_tunnel(
+            own, peer, group.address, group.udp_port, group.device, echo, is_encrypted=group.is_encrypted
+        )
         if is_cut_off:
             reason = (
                 f"{own} cannot reach any other host through its tunnels. One of the tunnels has this fault: "
@@ -226,7 +233,9 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
             blocks=_blocks(group.failed),
         )
     if echo is not None and echo.largest < group.mtu and (fault := diagnose_mtu(own, peer, group.mtu, echo)):
-        inner_size = max(1, echo.largest - TUNNEL_OVERHEAD[ip_address(group.address).version])
+        inner_size = max(
+            1, echo.largest - tunnel_overhead(ip_address(group.address).version, group.is_encrypted)
+        )
         blocks = _blocks(group.ports, inner_size)
         return view(health=Health.DOWN, **fault._asdict(), cause=MTU_CAUSE, blocks=blocks)
     if group.starting or not group.is_known:

@@ -13,6 +13,7 @@ from vswitchctl.pipeline.tables import (
     OUTPUT,
 )
 from vswitchctl.pipeline.trace_text import Output
+from vswitchctl.topology.queries.encryption import is_inner_address
 
 _ENCAPSULATIONS = {"vxlan": "VXLAN", "geneve": "Geneve"}
 
@@ -22,8 +23,10 @@ def _describe_crossing(context: Context, output: Output, far_bridge: str) -> Sta
     if port not in names.tunnels:
         return None
     near, far = context.place(output.bridge), context.place(far_bridge)
-    kind = names.ports[PortKey(output.bridge, names.port_names[port])].type
-    text = f"{_ENCAPSULATIONS.get(kind, kind)} tunnel with VNI {output.vni} from {near} to {far}"
+    spec = names.ports[PortKey(output.bridge, names.port_names[port])]
+    text = f"{_ENCAPSULATIONS.get(spec.type, spec.type)} tunnel with VNI {output.vni} from {near} to {far}"
+    if spec.tunnel is not None and is_inner_address(spec.tunnel.remote):
+        text += ", encrypted with WireGuard"
     return context.stage("tunnel", output.bridge, text, vni=output.vni, to_host=context.host(far_bridge))
 
 

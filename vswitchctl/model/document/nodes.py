@@ -363,6 +363,14 @@ class Overlay(Entity):
         None,
         description="The UDP port of the overlay's tunnels. Default: 4789 for VXLAN, and 6081 for Geneve.",
     )
+    encryption: Literal["none", "wireguard"] = key(
+        "none",
+        since="0.7.0",
+        description=(
+            "With 'wireguard', the hosts encrypt and authenticate the overlay's tunnels, and exchange their "
+            "keys automatically. Encryption needs the kernel datapath. Default: none."
+        ),
+    )
 
 
 class Lan(Entity):

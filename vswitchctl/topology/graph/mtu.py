@@ -27,6 +27,7 @@ from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.state.domains import VifKey
 from vswitchctl.model.topology import Host, Topology, Vm
 from vswitchctl.topology.graph.paths import wires
+from vswitchctl.topology.queries.encryption import WIREGUARD_OVERHEAD, encrypted_overlays
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.queries.routing import router_of
 
@@ -42,6 +43,13 @@ MAX_CHECKED_PACKET_LENGTH = 0xFFFF - 14
 
 Open vSwitch stores the length in 16 bits, and counts the 14-byte Ethernet header as well.
 """
+
+
+def tunnel_overhead(underlay_version: int, is_encrypted: bool) -> int:
+    """Return the bytes that a tunnel adds to a packet. Inside WireGuard, a tunnel always uses IPv4."""
+    if is_encrypted:
+        return WIREGUARD_OVERHEAD[underlay_version] + TUNNEL_OVERHEAD[4]
+    return TUNNEL_OVERHEAD[underlay_version]
 
 
 def network_mtus(topology: Topology) -> Mapping[str, int]:
@@ -147,8 +155,11 @@ def _find_tunnels(topology: Topology) -> _Tunnels | None:
     if not tunnel_bridges:
         return None
     places, attached = placement(topology), wires(topology).attached
+    is_encrypted = bool(encrypted_overlays(topology))
     tunnel_mtu = min(
-        _compute_tunnel_mtu(topology, places[bridge]) for bridge in tunnel_bridges if bridge in places
+        _compute_tunnel_mtu(topology, places[bridge], is_encrypted)
+        for bridge in tunnel_bridges
+        if bridge in places
     )
     return _Tunnels(
         tunnel_mtu,
@@ -194,7 +205,7 @@ def _find_underlay_host(topology: Topology, place: str) -> Host:
     return topology.hosts.get(switch.manager if switch is not None else place, Host())
 
 
-def _compute_tunnel_mtu(topology: Topology, place: str) -> int:
+def _compute_tunnel_mtu(topology: Topology, place: str, is_encrypted: bool) -> int:
     """Return the MTU inside a host's tunnels, which is the underlay MTU minus the tunnel overhead."""
     host = _find_underlay_host(topology, place)
-    return host.mtu - TUNNEL_OVERHEAD[ip_interface(host.address).version if host.address else 4]
+    return host.mtu - tunnel_overhead(ip_interface(host.address).version if host.address else 4, is_encrypted)

@@ -1,0 +1,1 @@
+"""Configure the WireGuard device that carries the encrypted tunnels."""

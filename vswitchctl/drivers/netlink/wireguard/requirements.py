@@ -1,0 +1,64 @@
+"""Check that the kernel of this host can carry encrypted tunnels."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import closing, suppress
+
+from pyroute2.netlink import CTRL_CMD_GETFAMILY, GENL_ID_CTRL, NETLINK_GENERIC, ctrlmsg
+
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.pyroute2_calls import encode_request
+from vswitchctl.drivers.netlink.wireguard.device import IPV4_SETTINGS, is_owned, read_device
+from vswitchctl.errors import Conflict
+from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, WIREGUARD_PORT
+
+
+def check_wireguard_is_available() -> None:
+    """Raise Conflict if the kernel lacks WireGuard, or if another program uses its device name or port."""
+    link = read_device()
+    if link is None:
+        _check_module()
+        _check_port()
+    elif not is_owned(link):
+        raise Conflict(
+            f"another program has created a device with the name '{WIREGUARD_DEVICE}'",
+            "rename or delete that device",
+        )
+
+
+def check_loopback_is_private() -> None:
+    """Raise Conflict if a device other than WireGuard accepts packets for loopback addresses."""
+    for directory in sorted(IPV4_SETTINGS.iterdir()):
+        with suppress(FileNotFoundError):  # The device may have been deleted in the meantime.
+            if directory.name not in ("lo", WIREGUARD_DEVICE) and int(
+                (directory / "route_localnet").read_text()
+            ):
+                setting = f"net/ipv4/conf/{directory.name}/route_localnet"
+                raise Conflict(
+                    f"the kernel setting {setting} lets the host accept forged, unencrypted tunnel packets",
+                    f"turn the setting off: sysctl {setting}=0",
+                )
+
+
+def _check_module() -> None:
+    """Look up WireGuard's netlink family, which loads the module (see net/netlink/genetlink.c)."""
+    fields = {"cmd": CTRL_CMD_GETFAMILY, "version": 1}
+    with closing(Channel(0, NETLINK_GENERIC)) as channel:
+        try:
+            channel.ask(encode_request(ctrlmsg, GENL_ID_CTRL, fields, {"CTRL_ATTR_FAMILY_NAME": "wireguard"}))
+        except OSError as error:
+            raise Conflict(
+                "the kernel does not support WireGuard", "install a kernel that has the module 'wireguard'"
+            ) from error
+
+
+def _check_port() -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind(("", WIREGUARD_PORT))
+        except OSError as error:
+            raise Conflict(
+                f"WireGuard cannot use UDP port {WIREGUARD_PORT}: {error.strerror}",
+                f"stop the program that this command shows: ss -ulpn sport = {WIREGUARD_PORT}",
+            ) from error

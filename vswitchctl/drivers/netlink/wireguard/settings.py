@@ -1,0 +1,93 @@
+"""Read and write the keys and peers of the WireGuard device (include/uapi/linux/wireguard.h of Linux)."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeVar
+
+from pyroute2 import NetlinkError, WireGuard
+
+from vswitchctl.drivers.netlink.pyroute2_calls import to_os_error
+from vswitchctl.drivers.netns import run_in_thread
+from vswitchctl.topology.queries.encryption import WIREGUARD_DEVICE, WIREGUARD_PORT
+
+LOG = logging.getLogger(__name__)
+
+Result = TypeVar("Result")
+
+
+class Peer(NamedTuple):
+    """Another host, with its underlay address (`endpoint`) and its `address` inside WireGuard."""
+
+    public_key: str
+    endpoint: str
+    address: str
+
+
+@dataclass
+class _Settings:
+    """The settings that the kernel reports. The dictionaries are indexed by the public key of a peer."""
+
+    public_key: str = ""
+    port: int = 0
+    endpoints: dict[str, tuple[str, int]] = field(default_factory=dict)
+    allowed_ips: dict[str, list[str]] = field(default_factory=dict)
+
+
+def call_wireguard(action: Callable[[WireGuard], Result]) -> Result:
+    """Call `action` with a pyroute2 WireGuard socket in a new thread. Raises OSError."""
+
+    def run() -> Result:
+        with WireGuard() as wireguard:
+            return action(wireguard)
+
+    try:
+        return run_in_thread(run)
+    except NetlinkError as error:
+        raise to_os_error(error) from error
+
+
+def correct_settings(
+    wireguard: WireGuard, private_key: str, public_key: str, peers: Collection[Peer]
+) -> bool:
+    """Correct the key, port and peers of the device, and return whether anything differed.
+
+    Correct peers are left alone, so that they keep their sessions.
+    """
+    current = _read_settings(wireguard)
+    has_changed = (current.public_key, current.port) != (public_key, WIREGUARD_PORT)
+    if has_changed:
+        wireguard.set(WIREGUARD_DEVICE, private_key=private_key, listen_port=WIREGUARD_PORT)
+    for key in current.allowed_ips.keys() - {peer.public_key for peer in peers}:
+        LOG.info("removing the WireGuard peer with the public key %s", key)
+        wireguard.set(WIREGUARD_DEVICE, peer={"public_key": key, "remove": True})
+        has_changed = True
+    for key, endpoint, address in peers:
+        allowed_ips = [f"{address}/32"]
+        is_missing = current.allowed_ips.get(key) != allowed_ips
+        if is_missing or current.endpoints.get(key) != (endpoint, WIREGUARD_PORT):
+            settings = {"public_key": key, "endpoint_addr": endpoint, "endpoint_port": WIREGUARD_PORT}
+            if is_missing:
+                LOG.info("adding the WireGuard peer %s with the public key %s", endpoint, key)
+                settings |= {"allowed_ips": allowed_ips, "replace_allowed_ips": True}
+            wireguard.set(WIREGUARD_DEVICE, peer=settings)
+        # Another endpoint does not count, because WireGuard follows the source address of a peer's packets.
+        has_changed |= is_missing
+    return has_changed
+
+
+def _read_settings(wireguard: WireGuard) -> _Settings:
+    """Read the device's settings. The kernel may spread even one peer over several replies."""
+    settings = _Settings()
+    for reply in wireguard.info(WIREGUARD_DEVICE):
+        settings.public_key = reply.get_attr("WGDEVICE_A_PUBLIC_KEY", b"").decode() or settings.public_key
+        settings.port = reply.get_attr("WGDEVICE_A_LISTEN_PORT", settings.port)
+        for peer in reply.get_attr("WGDEVICE_A_PEERS") or ():
+            key = peer.get_attr("WGPEER_A_PUBLIC_KEY").decode()
+            subnets = peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
+            settings.allowed_ips.setdefault(key, []).extend(subnet["addr"] for subnet in subnets)
+            if endpoint := peer.get_attr("WGPEER_A_ENDPOINT"):
+                settings.endpoints[key] = endpoint["addr"], endpoint["port"]
+    return settings

@@ -1,0 +1,1 @@
+"""Encrypt the tunnels between hosts with the WireGuard implementation of the Linux kernel."""
