@@ -195,6 +195,17 @@ def test_a_key_survives_a_power_cut_and_can_be_replaced(lab: Lab) -> None:
     until(lambda: peers_file.read_text() != peer_keys and pings(lab), "the tunnel works with a new key")
 
 
+def test_a_daemon_restores_the_device_without_the_database(lab: Lab) -> None:
+    lab.ok("fail", "mgmt", "hv2")
+    lab.ok("fail", "daemon", "hv2")
+    try:
+        lab.run("hv2", "ip", "link", "delete", DEVICE)
+        lab.ok("exec", "hv2", "--", "vswitchctl", "up")
+        until(lambda: pings(lab), "the tunnel works with the keys from the disk")
+    finally:
+        lab.ok("heal")
+
+
 def test_geneve_is_encrypted_on_an_ipv6_underlay(lab: Lab) -> None:
     apply(lab, encrypted_site("2001:db8::{}/64", encapsulation="geneve"))
     assert endpoint_mtu(lab) == 1370

@@ -28,6 +28,7 @@ from vswitchctl.features.acl.views import AclCounterService
 from vswitchctl.features.conntrack.transfer import ConnectionSender
 from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.qos.views import QosCounterService
+from vswitchctl.features.recovery.service import Recovery
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.migration.forwarding import RemoteMigrations
 from vswitchctl.migration.source_host import find_source_host
@@ -94,6 +95,7 @@ class Host:
         self.find_source_host = partial(find_source_host, loop.domains, local_store, store, peers)
         self.remote_migrations = partial(RemoteMigrations, local_store, peers)
         self.is_granted = local_store.is_granted
+        self.recovery = Recovery(settings(), store, loop, peers)
         self.flows = FlowService(local_store, loop)
         self.appctl = appctl
         self.mac_table = MacTableService(self.flows, loop)

@@ -7,14 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
-from functools import partial
 
 from vswitchctl.api.app import create_app
 from vswitchctl.api.host import Host
 from vswitchctl.api.http.limits import limits_of
 from vswitchctl.api.http.server import Tcp, serve
 from vswitchctl.api.http.tls import TlsFiles
-from vswitchctl.cluster.liveness import is_host_alive
 from vswitchctl.cluster.members import Cluster
 from vswitchctl.cluster.own_member import REPLY_TIMEOUT, LocalMemberMonitor
 from vswitchctl.cluster.peers import Peers
@@ -35,7 +33,6 @@ from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
 from vswitchctl.migration.incoming_connections import ConnectionReceiver
-from vswitchctl.migration.lost_hosts import LostHosts
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.tokens import TokenService
@@ -105,6 +102,7 @@ def serve_api(
     workers: list[BackgroundWorker] = [
         coordinator,
         *create_feature_workers(context),
+        *host.recovery.create_workers(context),
         FaultEvents(detectors=host.fault_detectors, journal=journal, instruments=instruments),
         UnconfirmedChanges(
             host=settings.host,
@@ -142,7 +140,6 @@ def _create_migration_coordinator(
         migrations=history,
         arrived_vms=ArrivedVms(host=loop.host, loop=loop, peers=peers),
         arriving=ConnectionReceiver(read=store.read, loop=loop, peers=peers, appctl=context.appctl),
-        lost_hosts=LostHosts(host=loop.host, answers=partial(is_host_alive, peers)),
     )
 
 

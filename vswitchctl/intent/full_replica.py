@@ -32,7 +32,7 @@ The server sends the change to all hosts, so this replica may get it long after 
 command line waits 60 seconds for the reply to a write.
 """
 
-READ_METHODS = frozenset({"read", "migrations"})
+READ_METHODS = frozenset({"read", "migrations", "all_reports"})
 """The names of the methods that return only this host's data if the full database is unavailable."""
 
 WRITE_METHODS = frozenset({"write", "write_entities"})

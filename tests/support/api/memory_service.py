@@ -48,6 +48,7 @@ from vswitchctl.model.views.inventory import BridgeView, HostView, PortView
 from vswitchctl.model.views.migrations import MigrationView
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.plan import ChangeView, FlowCount, ImpactView, PlanView
+from vswitchctl.model.views.recovery import LivenessView, ReleaseView
 from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.trace import (
@@ -198,6 +199,10 @@ class MemoryService(DeclaredService):
         self.counters = Capability(top=noted(self.tops, lambda *_: self.top_views))
         self.flows = Capability(flows=noted(self.queries, self._flows))
         self.live_drops = Capability(live=noted(self.looked, self._live))
+        self.recovery = Capability(
+            observe=lambda name: LivenessView(name=name, seen=False),
+            release=lambda domain: ReleaseView(domain=self._domain(domain), uuid="", nics=()),
+        )
         self.find_source_host = lambda _name: self.name
         self.remote_migrations = lambda _host: self.migration
         self.migration = Capability(
