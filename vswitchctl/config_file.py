@@ -58,7 +58,7 @@ def read() -> dict[str, str]:
             raise UserError(
                 f"{file}:{number}: invalid line '{line.strip()}'", "write each setting as NAME = VALUE"
             )
-        name = match["name"].lower().replace("-", "_").removeprefix(PREFIX.lower())
+        name = _setting_name(match)
         if name in found:
             raise UserError(
                 f"{file}:{number}: the setting {name} appears twice", "delete one of the two lines"
@@ -72,6 +72,39 @@ def load(environment: MutableMapping[str, str]) -> None:
     """Copy the settings of the file into the environment, without overwriting existing variables."""
     for name, value in read().items():
         environment.setdefault(f"{PREFIX}{name.upper()}", value)
+
+
+def save(settings: Mapping[str, str], environment: MutableMapping[str, str]) -> None:
+    """Write settings into the file and the environment, and keep all other lines of the file.
+
+    Raise OSError if the file cannot be written. If the file is disabled, only the environment changes.
+    """
+    environment.update({f"{PREFIX}{name.upper()}": value for name, value in settings.items()})
+    file, current = path(), read()
+    changed = {name: value for name, value in settings.items() if current.get(name) != value}
+    if file is None or not changed:
+        return
+    file = file.resolve()
+    lines = [
+        line
+        for line in (file.read_text(encoding="utf-8-sig").splitlines() if file.exists() else ())
+        if not (match := _LINE.fullmatch(line.strip())) or _setting_name(match) not in changed
+    ]
+    lines += [f"{name} = {value}" for name, value in changed.items()]
+    if not file.parent.exists():
+        file.parent.mkdir(parents=True)
+        file.parent.chmod(0o755)  # The commands of all users read the file.
+    draft = file.with_name(f".{file.name}.new")
+    with draft.open("w", encoding="utf-8") as output:
+        output.writelines(f"{line}\n" for line in lines)
+        output.flush()
+        os.fsync(output.fileno())
+    draft.chmod(file.stat().st_mode if file.exists() else 0o644)
+    draft.replace(file)
+
+
+def _setting_name(line: re.Match[str]) -> str:
+    return line["name"].lower().replace("-", "_").removeprefix(PREFIX.lower())
 
 
 def replaced(environment: Mapping[str, str], names: Iterable[str]) -> list[str]:

@@ -196,6 +196,7 @@ class Settings(BaseModel):
         description=(
             "Address on which this daemon accepts requests from the daemons of other hosts, written as "
             "ADDRESS[:PORT]. The daemons authenticate with certificates. The default port is 6644. "
+            "A cluster member also listens on the next port, for joins and certificate renewals. "
             "Default: the daemon accepts no requests from other hosts."
         ),
     )
@@ -203,7 +204,9 @@ class Settings(BaseModel):
         default_factory=_intent_remote,
         description=(
             "Address of the intent database. Write unix:PATH for a local socket, or list the cluster "
-            "members as ssl:ADDRESS:PORT, separated by commas. Default: the socket intent.sock in run_dir."
+            "members as ssl:ADDRESS:PORT, separated by commas. "
+            "The setting has no effect on a host that the 'cluster' commands manage. "
+            "Default: the socket intent.sock in run_dir."
         ),
     )
     intent_port: int = Field(

@@ -64,6 +64,7 @@ SECTIONS: Final = {
         "meters": "meters",
     },
     "Manage hosts and access": {
+        "cluster": "cluster",
         "host": "host",
         "db": "db",
         "pki": "pki",

@@ -85,7 +85,7 @@ def create(
 
     from vswitchctl.model.views.tokens import CreatedToken, NewToken, Role
 
-    lifetime = None if expires is None else _parse_lifetime(expires)
+    lifetime = None if expires is None else parse_lifetime(expires)
     try:
         request = NewToken(role=Role(role), tenant=tenant, name=name, lifetime=lifetime)
     except ValidationError as error:
@@ -167,7 +167,7 @@ def _token_row(token: TokenView) -> tuple[str, ...]:
     )  # fmt: skip
 
 
-def _parse_lifetime(text: str) -> int:
+def parse_lifetime(text: str) -> int:
     """Convert a lifetime such as '30d' to seconds. Raise UserError if the lifetime is invalid."""
     from vswitchctl.model.views.tokens import LIFETIME_MAX
 

@@ -27,6 +27,8 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.settings import Settings
 
+CLUSTER_TABLE = "Cluster_Record"
+
 
 class DatabaseMaintenance:
     """Backs up, restores, compacts and upgrades the topology database on this host."""
@@ -61,6 +63,9 @@ class DatabaseMaintenance:
         rows = self._read_backup_rows(path, schema)
         previous_content = self._state / f"intent.db.before-restore-{time.strftime('%Y%m%d-%H%M%S')}"
         self.backup(previous_content)
+        # Keep the current hosts and CAs, because an old backup would admit removed hosts again.
+        if CLUSTER_TABLE in rows:
+            rows[CLUSTER_TABLE] = read_rows(self._remote, schema)[CLUSTER_TABLE]
         replace_rows(self._remote, schema, rows)
         grant_roles(self._remote)  # Add the access control roles, which an old backup may lack.
         return previous_content

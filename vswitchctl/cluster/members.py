@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.cluster.faults import faults
-from vswitchctl.cluster.status_text import parse_status
+from vswitchctl.cluster.status_text import RaftStatus, parse_status
 from vswitchctl.drivers.ovsdb.select import find_served, select
 from vswitchctl.drivers.ovsidl import CERTIFICATE_REMEDY, Identity
 from vswitchctl.drivers.processes.database_access import grant_roles
@@ -131,7 +131,7 @@ class Cluster:
             cluster_topologies = _fetch_topology_names(
                 find_served(",".join(relays), DATABASE, self._seconds).remote
             )
-        return tuple(sorted(self._own_topologies() - cluster_topologies))
+        return tuple(sorted(self.own_topologies() - cluster_topologies))
 
     def leave(self) -> Path | None:
         """Remove this host from the cluster, and wait for the other members to agree.
@@ -224,9 +224,13 @@ class Cluster:
         }
         if not self._server.clustered:
             return ClusterView(kind="file", state="", **common)
-        raft = parse_status(self._server.command("cluster/status", DATABASE))
+        raft = self.raft_status()
         damage = find_log_fault(self._server.file)
         return ClusterView(kind="cluster", damage=damage, **raft._asdict(), **common)
+
+    def raft_status(self) -> RaftStatus:
+        """Return this member's Raft state without checking its log. Raises Unreachable or UserError."""
+        return parse_status(self._server.command("cluster/status", DATABASE))
 
     @property
     def here(self) -> bool:
@@ -277,7 +281,7 @@ class Cluster:
                 ),
             )
 
-    def _own_topologies(self) -> set[str]:
+    def own_topologies(self) -> set[str]:
         """Return the topology names in this host's database. Raises Unreachable or UserError."""
         if self._server.daemon.pid is not None:
             return _fetch_topology_names(self._server.remote)
@@ -285,7 +289,7 @@ class Cluster:
 
     def _check_no_topologies(self) -> None:
         """Raise Conflict if joining a cluster would discard topologies in this host's database."""
-        names = sorted(self._own_topologies())
+        names = sorted(self.own_topologies())
         if names:
             raise Conflict(
                 (
@@ -329,7 +333,7 @@ class Cluster:
         `kept` is the path of the backup. Do nothing if this host has already joined the cluster.
         """
         if self._server.daemon.pid is not None:
-            if parse_status(self._server.command("cluster/status", DATABASE)).state != JOINING:
+            if self.raft_status().state != JOINING:
                 return
             self._server.down()
             self._server.file.unlink()
@@ -344,7 +348,7 @@ class Cluster:
         Raises Unreachable if the wait times out.
         """
         if not self._server.wait(JOIN_SECONDS, "==", {"connected": True}):
-            state = parse_status(self._server.command("cluster/status", DATABASE)).state
+            state = self.raft_status().state
             raise Unreachable(
                 (
                     "the cluster did not accept this host within "

@@ -139,6 +139,12 @@ def restart(settings: Settings, report: Report, tell: Report = _ignore) -> None:
     tell("Restarted the daemon.")
 
 
+def running_settings(settings: Settings) -> Settings:
+    """Complete the settings with the settings of a daemon that `vswitchctl up` has started."""
+    pid = read_pid(_pidfile(settings), "vswitchctl")
+    return settings if pid is None else settings.completed(_read_environment(pid))
+
+
 def _find_service(settings: Settings) -> Service | None:
     """Return the daemon's systemd service, or None if systemd does not manage this daemon.
 

@@ -67,11 +67,11 @@ def _inspect_certificate(
         return CertificateFact(path, host, f"the file is not a valid certificate: {error}")
     return CertificateFact(
         path, host, "", common_name(cert), subject_alt_names(cert), cert.not_valid_after_utc.timestamp(),
-        None if key is None else _matches_key(cert, key), None if ca is None else _is_signed(cert, ca),
+        None if key is None else matches_key(cert, key), None if ca is None else _is_signed(cert, ca),
     )  # fmt: skip
 
 
-def _matches_key(certificate: x509.Certificate, key: Path) -> bool:
+def matches_key(certificate: x509.Certificate, key: Path) -> bool:
     with contextlib.suppress(FileNotFoundError, ValueError, TypeError):
         return load_pem_private_key(key.read_bytes(), None).public_key() == certificate.public_key()
     return False
@@ -134,18 +134,23 @@ def init(directory: Directory, days: int = CA_DAYS) -> datetime:
                 "to list the certificates of this host, run: vswitchctl pki show",
             )
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "vswitchctl CA")])
-    ca = (
+    ca = sign_ca(key, "vswitchctl CA", days)
+    _write_files(
+        {directory.ca_key: serialize_key(key), directory.ca: ca.public_bytes(serialization.Encoding.PEM)}
+    )
+    return ca.not_valid_after_utc
+
+
+def sign_ca(key: Key, subject: str, days: int) -> x509.Certificate:
+    """Create the self-signed certificate of a CA."""
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
+    return (
         _builder(name, name, key.public_key(), days)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(key_cert_sign=True, crl_sign=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    _write_files(
-        {directory.ca_key: _serialize_key(key), directory.ca: ca.public_bytes(serialization.Encoding.PEM)}
-    )
-    return ca.not_valid_after_utc
 
 
 def issue(
@@ -176,10 +181,10 @@ def issue(
             ),
         )
     key = ec.generate_private_key(ec.SECP256R1())
-    certificate = _sign_certificate(ca, ca_key, key, host, names, days)
+    certificate = sign_certificate(ca, ca_key, key.public_key(), host, names, days)
     pem = serialization.Encoding.PEM
     return IssuedCertificate(
-        ca.public_bytes(pem), certificate.public_bytes(pem), _serialize_key(key), names,
+        directory.ca.read_bytes(), certificate.public_bytes(pem), serialize_key(key), names,
         certificate.not_valid_after_utc,
     )  # fmt: skip
 
@@ -273,8 +278,13 @@ def _load_ca(directory: Directory, names: Sequence[str]) -> tuple[x509.Certifica
     return ca, key
 
 
-def _sign_certificate(
-    ca: x509.Certificate, ca_key: Key, key: Key, host: str, names: Iterable[str], days: int
+def sign_certificate(
+    ca: x509.Certificate,
+    ca_key: Key,
+    key: ec.EllipticCurvePublicKey,
+    host: str,
+    names: Iterable[str],
+    days: int,
 ) -> x509.Certificate:
     """Build and sign a host certificate according to RFC 5280.
 
@@ -284,12 +294,12 @@ def _sign_certificate(
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
-        _builder(ca.subject, subject, key.public_key(), days)
+        _builder(ca.subject, subject, key, days)
         .add_extension(x509.SubjectAlternativeName([_parse_alt_name(name) for name in names]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(digital_signature=True), critical=True)
         .add_extension(uses, critical=False)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         .add_extension(authority, critical=False)
         .sign(ca_key, hashes.SHA256())
     )
@@ -334,7 +344,7 @@ def _parse_alt_name(name: str) -> x509.GeneralName:
             ) from error
 
 
-def _serialize_key(key: Key) -> bytes:
+def serialize_key(key: Key) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

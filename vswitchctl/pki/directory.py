@@ -8,7 +8,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Directory:
-    """The paths of the certificates and keys in `settings.pki_dir`. Only one host has the CA key."""
+    """The paths of the certificates and keys in `settings.pki_dir`. Only members have the CA key."""
 
     path: Path
 
@@ -27,6 +27,11 @@ class Directory:
     @property
     def key(self) -> Path:
         return self.path / "host.key"
+
+    @property
+    def cluster(self) -> Path:
+        """Return the directory of the keys with which the daemon renews this host's certificates."""
+        return self.path / "cluster"
 
     @property
     def members(self) -> Directory:

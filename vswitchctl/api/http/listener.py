@@ -30,6 +30,9 @@ No event signals the end of such a shortage. asyncio uses the same delay.
 WARNING_INTERVAL = 10.0
 """The minimum number of seconds between two log warnings about refused connections."""
 
+REVOCATION_INTERVAL = 2.0
+"""A connection from another host is closed within this many seconds after its CA has been retired."""
+
 KEEPALIVE_IDLE_SECONDS = 30
 """The number of idle seconds before the first TCP keepalive probe. See tcp(7)."""
 
@@ -122,7 +125,7 @@ class Door:
         # asyncio's type hints require an SSLContext, but asyncio calls only the `wrap_bio` method.
         context: Any = tls
         try:
-            await loop.connect_accepted_socket(
+            transport, _ = await loop.connect_accepted_socket(
                 made,
                 connection,
                 ssl=context,
@@ -137,7 +140,17 @@ class Door:
                 self._log_warning(f"refused a connection from client {peer}: {certificate_error}")
             _log.debug("cannot establish a connection with client %s: %s", peer, error)
             return
+        certificate = transport.get_extra_info("peercert")
+        while certificate and not ended.is_set():
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(ended.wait(), REVOCATION_INTERVAL)
+            if not ended.is_set() and not self._accepts_ca(certificate["issuer"]):
+                transport.abort()
         await ended.wait()
+
+    def _accepts_ca(self, name: object) -> bool:
+        tls = self._listener.tls
+        return tls is not None and any(ca["subject"] == name for ca in tls().get_ca_certs())
 
     def _log_warning(self, text: str) -> None:
         now = time.monotonic()

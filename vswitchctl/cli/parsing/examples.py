@@ -62,6 +62,11 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "acl set site web web.yaml": "Replace the ACL web.",
     },
     "migrate": {"migrate web1 --to hv2": "Migrate the VM web1 to the host hv2."},
+    "cluster": {
+        "cluster init": "Create a cluster on the first host.",
+        "cluster invite hv2 --eligible": "Print a token for hv2.",
+        "cluster join TOKEN": "Join the cluster on hv2.",
+    },
     "lab": {
         "lab up site.yaml": "Start a lab.",
         "lab exec site hv1 ip link": "Run a command on the host hv1.",

@@ -42,6 +42,7 @@ GROUPS: Final = {
     "vm": ("vm", "list"),
     "token": ("token", "list"),
     "lab": ("lab", "list"),
+    "cluster": ("cluster", "status"),
     "db": ("db", "status"),
     "pki": ("pki", "show"),
     "import": None,
@@ -99,10 +100,6 @@ ADVICE: Final = {
         "use vswitchctl schema to see the keys of a topology file, or vswitchctl trace to see a packet's path"
     ),
     "fmt": "to convert a topology file, use: vswitchctl convert FILE --to yaml",
-    "cluster": (
-        "to see the state of the cluster, use 'vswitchctl db status'. To list the hosts, use 'vswitchctl "
-        "show hosts'"
-    ),
 }
 """The advice to print if the user types a command that vswitchctl does not have, such as `delete`."""
 
@@ -115,7 +112,7 @@ SUBCOMMAND_ADVICE: Final = {
         if verb not in ("set", "remove")
     },
     **{
-        ("host", verb): "add the host to the topology file, and use: vswitchctl db join"
+        ("host", verb): "add the host to the topology file, and use: vswitchctl cluster invite NAME"
         for verb in CREATE_VERBS
     },
     **{("host", verb): "to forget a removed host, use: vswitchctl host forget NAME" for verb in DELETE_VERBS},
@@ -183,7 +180,7 @@ def _translate_subcommand(group: str, arguments: list[str]) -> list[str]:
         raise UserError(f"there is no command '{group} {verb}'", SUBCOMMAND_ADVICE[group, verb])
     if listing is None or verb not in READ_VERBS:
         return [group, *arguments]
-    if verb in LIST_VERBS or group in ("lab", "db", "pki"):
+    if verb in LIST_VERBS or group in ("lab", "cluster", "db", "pki"):
         return [*listing, *rest]
     if group in ("acl", "group", "node") and (_count_names(rest) > 1 or {"-h", "--help"} & set(rest)):
         return [group, "show", *rest]

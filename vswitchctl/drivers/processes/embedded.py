@@ -83,7 +83,9 @@ class Embedded:
     @property
     def serves_intent(self) -> bool:
         """Return whether this host runs an ovsdb-server for vswitchctl's own database."""
-        return self._settings.database_remote() == self._settings.private_intent_remote or self._intent.clustered
+        return (
+            self._settings.database_remote() == self._settings.private_intent_remote or self._intent.clustered
+        )
 
     @property
     def intent_is_private(self) -> bool:
@@ -91,7 +93,14 @@ class Embedded:
         return (
             self._settings.database_remote() == self._settings.private_intent_remote
             and not self._intent.clustered
+            and not self._has_left_managed_cluster
         )
+
+    @property
+    def _has_left_managed_cluster(self) -> bool:
+        """Return whether this host has left the database, and its daemon will find the other members."""
+        has_left = self._intent.left_file.exists() and not self._intent.file.exists()
+        return has_left and self._settings.database_servers_file.exists()
 
     def servers(self) -> tuple[Servers, ...]:
         """Return the services that vswitchctl must keep running on this host.
@@ -99,8 +108,10 @@ class Embedded:
         The possible services are vswitchctl's database server and its own instance of Open vSwitch.
         """
         private = self._settings.ovs_remote == self._settings.private_ovs_remote
+        # A host of a cluster can become a member at any time.
+        may_serve_intent = self.serves_intent or self._settings.database_servers_file.exists()
         return (
-            *([self.intent_servers()] if self.serves_intent else []),
+            *([self.intent_servers()] if may_serve_intent else []),
             *([self._servers("Open vSwitch", self._ovs_daemons, self._start_ovs)] if private else []),
         )
 
@@ -135,6 +146,8 @@ class Embedded:
 
         If the database cluster uses TLS, the result includes the OVSDB relay to which other hosts connect.
         """
+        if not self.serves_intent or self._has_left_managed_cluster:
+            return ()
         try:
             needs_relay = self._intent.address().startswith("ssl:")
         # Ignore an unreadable database file. The error is reported later, when the server starts.
@@ -151,7 +164,7 @@ class Embedded:
         Do nothing if this host is only a client of a database that runs elsewhere. A running server is not
         restarted. Raises UserError.
         """
-        if not self.serves_intent:
+        if not self.serves_intent or self._has_left_managed_cluster:
             return
         with lock_directory(self._run):
             self._intent.up()
@@ -235,6 +248,7 @@ class Embedded:
     def _purge(self) -> None:
         """Delete the databases and logs of vswitchctl, and leave any other files in `state_dir` alone."""
         self._intent.purge()
+        self._settings.database_servers_file.unlink(missing_ok=True)
         (self._state / "daemon.log").unlink(missing_ok=True)
         shutil.rmtree(self._ovs_state, ignore_errors=True)
         for directory in (self._state, self._run):

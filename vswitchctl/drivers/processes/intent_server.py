@@ -275,6 +275,11 @@ class IntentServer:
         """
         select = {"op": "select", "table": "Database", "where": DATABASE_CONDITION, "columns": columns}
         (result,) = send_request(self.remote, "transact", ["_Server", select], self._seconds)
+        if not result["rows"]:
+            raise Unreachable(
+                "the database server of this host has been removed from its cluster",
+                "run 'vswitchctl db status' on another member",
+            )
         row: dict[str, Any] = result["rows"][0]
         return row
 

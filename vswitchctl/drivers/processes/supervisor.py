@@ -22,6 +22,9 @@ from vswitchctl.errors import VswitchctlError
 
 LOG = logging.getLogger(__name__)
 
+IDLE_INTERVAL = 2.0
+"""A supervisor without processes checks at this interval whether the host has become a member."""
+
 
 class Servers(NamedTuple):
     """A group of processes that are supervised together, such as ovsdb-server and ovs-vswitchd.
@@ -97,9 +100,12 @@ class Supervisor:
 
     def _wait_for_exit(self) -> bool:
         """Wait until a supervised process exits. Return True if the supervisor is shut down first."""
+        while not (daemons := self._servers.daemons()):
+            if self._wait((), IDLE_INTERVAL):
+                return True
         with ExitStack() as stack:
             watched = []
-            for daemon in self._servers.daemons():
+            for daemon in daemons:
                 try:
                     watched.append(os.pidfd_open(daemon.pid or 0))
                 except OSError:  # The process is not running, so return without waiting.

@@ -1,0 +1,297 @@
+"""The `cluster` commands, which create a cluster, and add and remove its hosts."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from vswitchctl.cli.common import context
+from vswitchctl.cli.common.context import JsonOption, TimeoutOption, YesOption
+from vswitchctl.cli.common.output import (
+    ask_yes_or_no,
+    error_line,
+    note_line,
+    print_json,
+    print_table,
+    print_text,
+    warning_line,
+)
+from vswitchctl.errors import NotFound, Unreachable, UserError, VswitchctlError
+from vswitchctl.time_scale import scaled
+
+if TYPE_CHECKING:
+    from vswitchctl.membership.status import MembershipView
+    from vswitchctl.settings import Settings
+
+SETTLE_TIMEOUT: Final = scaled(120.0)
+
+NEW_CA_EFFECT: Final = "remote API clients need the new ca.crt, and remote switches need new certificates"
+
+group = typer.Typer(help="Create a cluster, and add and remove its hosts.", no_args_is_help=True)
+
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the host in topology files.")]
+ADDRESS_HELP: Final = (
+    "The IP address at which the other hosts reach this host. Default: the setting peer_listen"
+)
+
+
+def register(app: typer.Typer) -> None:
+    app.add_typer(group, name="cluster")
+
+
+@group.command()
+def init(
+    ctx: typer.Context,
+    address: Annotated[
+        str | None,
+        typer.Option(
+            "--address",
+            metavar="ADDRESS",
+            help=f"{ADDRESS_HELP}, or the source address of the default route.",
+        ),
+    ] = None,
+    json: JsonOption = False,
+) -> None:
+    """Create a cluster with this host as its first member.
+
+    The host keeps its topologies, and its daemon is restarted. If you have set up a cluster with the 'pki'
+    and 'db' commands, run this command on the host that has the CA keys. All members then receive the keys.
+    """
+    from vswitchctl.daemon import launch
+    from vswitchctl.membership.setup import create_cluster
+
+    settings = create_cluster(_load_settings(ctx), address)
+    launch.restart(settings, lambda _: None)
+    if json:
+        print_json({"host": settings.host, "address": settings.peer_listen})
+    else:
+        print_text(f"Initialized the cluster on host {settings.host} ({settings.peer_listen}).")
+        print_text("To add a host, run: vswitchctl cluster invite NAME --eligible")
+
+
+@group.command()
+def invite(
+    ctx: typer.Context,
+    name: NameArgument,
+    eligible: Annotated[
+        bool,
+        typer.Option(
+            "--eligible",
+            help=(
+                "Allow the host to become a member. A member stores the database and the CA keys, and can "
+                "change every topology."
+            ),
+        ),
+    ] = False,
+    expires: Annotated[
+        str,
+        typer.Option("--expires", metavar="TIME", help="The lifetime of the token, such as 10m, 12h or 2d."),
+    ] = "1h",
+    json: JsonOption = False,
+) -> None:
+    """Print a token with which one host can join the cluster.
+
+    Run this command on a member. The token is valid once. A new invitation for the same name replaces the
+    previous invitation.
+    """
+    from vswitchctl.cli.token import parse_lifetime
+    from vswitchctl.membership.administration import Administration
+
+    deadline = int(time.time()) + parse_lifetime(expires)
+    token = Administration(_load_settings(ctx)).invite(name, deadline, eligible=eligible).encode()
+    expiry = datetime.fromtimestamp(deadline, UTC)
+    if json:
+        print_json({"host": name, "token": token, "eligible": eligible, "expires": expiry})
+        return
+    print_text(token)
+    note_line(f"run 'vswitchctl cluster join TOKEN' on host {name} before {expiry:%Y-%m-%d %H:%M} UTC")
+    if not eligible:
+        note_line(f"host {name} will never become a member, because you did not give --eligible")
+
+
+@group.command()
+def join(
+    ctx: typer.Context,
+    token: Annotated[
+        str,
+        typer.Argument(
+            metavar="TOKEN",
+            help="The token from 'vswitchctl cluster invite', or - to read the token from standard input.",
+        ),
+    ],
+    address: Annotated[
+        str | None,
+        typer.Option(
+            "--address",
+            metavar="ADDRESS",
+            help=f"{ADDRESS_HELP}, or the source address of the route to the members.",
+        ),
+    ] = None,
+    replace: Annotated[
+        bool,
+        typer.Option(
+            "--replace", help="Join even if this host loses its own topologies, CA keys or previous cluster."
+        ),
+    ] = False,
+    json: JsonOption = False,
+) -> None:
+    """Join this host to a cluster.
+
+    The host takes the name in the token, and its daemon is restarted. The host's private keys are created on
+    this host and never leave it.
+    """
+    from vswitchctl.cluster.members import Cluster
+    from vswitchctl.daemon import launch
+    from vswitchctl.membership.join_token import decode_token
+    from vswitchctl.membership.setup import join_cluster
+
+    previous = _load_settings(ctx)
+    invitation = decode_token(sys.stdin.readline() if token == "-" else token)  # noqa: S105 (not a secret)
+    settings = join_cluster(
+        previous, invitation, address, replace=replace, stop_daemon=lambda: launch.stop_daemon(previous)
+    )
+    try:
+        Cluster(settings).status()
+    except Unreachable as error:
+        raise Unreachable(
+            f"this host has joined, but cannot read the database: {error.message}",
+            "open the port of the database between the hosts. The daemon then connects automatically",
+        ) from error
+    finally:
+        launch.up(settings, lambda _: None)
+    if json:
+        print_json({"host": settings.host, "address": settings.peer_listen})
+    else:
+        print_text(f"Host {settings.host} ({settings.peer_listen}) has joined the cluster.")
+
+
+@group.command()
+def status(
+    ctx: typer.Context,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until all hosts are ready.")] = False,
+    timeout: TimeoutOption = SETTLE_TIMEOUT,
+    json: JsonOption = False,
+) -> None:
+    """Show the hosts of the cluster, their roles and the open invitations.
+
+    The exit code is 1 if a host is not ready, or if the cluster is changing its members or its CAs.
+    """
+    from vswitchctl.membership.status import wait_for
+
+    view = wait_for(_load_settings(ctx), lambda view: not view.problems, timeout if wait else 0)
+    if json:
+        print_json(view)
+    else:
+        _print_status(view)
+    if view.problems:
+        raise typer.Exit(1)
+
+
+def _print_status(view: MembershipView) -> None:
+    if view.role == "standalone":
+        print_text("This host belongs to no cluster. To create a cluster, run: vswitchctl cluster init")
+    rows: list[tuple[str, ...]] = [(host.name, host.address, host.role, host.state) for host in view.hosts]
+    for invitation in view.invitations:
+        role = "eligible" if invitation.eligible else "host"
+        rows.append((invitation.name, "", role, f"invited until {invitation.expires:%Y-%m-%d %H:%M} UTC"))
+    if rows:
+        print_table(("HOST", "ADDRESS", "ROLE", "STATE"), rows)
+    for warning in view.warnings:
+        warning_line(warning)
+    for problem in view.problems:
+        error_line(problem)
+
+
+@group.command()
+def remove(
+    ctx: typer.Context,
+    name: NameArgument,
+    yes: YesOption = False,
+    timeout: TimeoutOption = SETTLE_TIMEOUT,
+    json: JsonOption = False,
+) -> None:
+    """Remove a host and revoke its certificates, or withdraw an invitation.
+
+    Run this command on another member. The cluster replaces the CA of the hosts. If the host has ever been a
+    member, the cluster also replaces the CA of the members. The networks keep forwarding packets.
+    """
+    from vswitchctl.membership.administration import Administration
+
+    settings = _load_settings(ctx)
+    administration = Administration(settings)
+    kind = administration.find(name)
+    if kind == "invited":
+        administration.withdraw(name)
+        message, notes = f"Withdrew the invitation of host {name}.", []
+    else:
+        if kind == "host":
+            administration.check_removal(name)
+            _confirm_removal(name, yes)
+            administration.remove(name)
+        message = f"Removed host {name} and revoked its certificates."
+        notes = [NEW_CA_EFFECT, *_wait_for_rotation(settings, timeout), *_forget_host(ctx, name)]
+    if json:
+        print_json({"removed": name, "notes": notes})
+        return
+    print_text(message)
+    for note in notes:
+        note_line(note)
+
+
+def _confirm_removal(name: str, yes: bool) -> None:
+    if yes:
+        return
+    effect = f"removing host {name} replaces the CA, so {NEW_CA_EFFECT}"
+    if not sys.stdin.isatty():
+        raise UserError(effect, "add --yes to remove the host")
+    ask_yes_or_no(f"{effect}. Continue?", abort=True)
+
+
+def _wait_for_rotation(settings: Settings, timeout: float) -> list[str]:
+    """Wait until the old CA is retired, and return the warnings about the cluster. Raises Unreachable."""
+    from vswitchctl.membership.status import wait_for
+
+    view = wait_for(settings, lambda view: not view.rotating, timeout)
+    if view.rotating:
+        raise Unreachable(
+            "the host is removed, but its certificates work until the members have replaced the CA",
+            "check that the daemons of the members are running, then run: vswitchctl cluster status --wait",
+        )
+    return list(view.warnings)
+
+
+def _forget_host(ctx: typer.Context, name: str) -> list[str]:
+    """Delete the reports of a removed host, and return a note if the reports must stay."""
+    from vswitchctl.cli.common.client import quote_name
+
+    try:
+        with context.client(ctx) as client:
+            client.send("DELETE", f"/hosts/{quote_name(name)}")
+    except NotFound:
+        return []
+    except VswitchctlError as error:
+        return [
+            f"{error.message}. Invite a replacement with the same name, or delete the host from the "
+            f"topologies and run: vswitchctl host forget {name}"
+        ]
+    return []
+
+
+def _load_settings(ctx: typer.Context) -> Settings:
+    from vswitchctl.daemon.launch import running_settings
+
+    if os.geteuid() != 0:
+        raise UserError(
+            "only root can manage the cluster", f"run the command as root: sudo {ctx.command_path}"
+        )
+    if context.invocation(ctx).url:
+        raise UserError(
+            "the 'cluster' commands act on the local host, and cannot use the URL of a remote daemon",
+            "log in to the host, and run the command there without a URL",
+        )
+    return running_settings(context.settings(ctx))

@@ -1,0 +1,127 @@
+"""Keep this host's certificates and its role in line with the cluster record."""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from vswitchctl.errors import Forbidden, Unreachable
+from vswitchctl.membership.client import request_grant
+from vswitchctl.membership.credentials import Credentials, read_if_present, write_if_changed
+from vswitchctl.membership.database_role import DatabaseRole
+from vswitchctl.membership.messages import Grant, Request
+from vswitchctl.membership.records import ClusterRecord, Contact
+from vswitchctl.membership.store import RosterStore
+from vswitchctl.settings import Settings
+
+LOG = logging.getLogger(__name__)
+
+
+class Agent:
+    """Requests this host's credentials from a member, and installs them."""
+
+    def __init__(self, settings: Settings, is_stopping: Callable[[], bool]) -> None:
+        self._host = settings.host
+        self._is_stopping = is_stopping
+        self._credentials = Credentials(settings.pki_dir)
+        self._role = DatabaseRole(settings)
+        self._store = RosterStore(settings)
+        self._failed_members: set[str] = set()
+
+    def sync(self, cluster: ClusterRecord, *, may_register: bool) -> bool:
+        """Contact a member of `cluster` once, and return whether the members know this host's new state.
+
+        With `may_register`, a host that was set up manually registers its identity first. Raises
+        VswitchctlError and OSError.
+        """
+        credentials, request = self._credentials, self._build_request()
+        identity = credentials.identity_file, credentials.identity_key_file
+        if may_register and not credentials.identity_file.exists():
+            self._register(cluster, request)
+        try:
+            grant = self._ask_members(cluster, request, *identity)
+        except Unreachable:
+            if may_register:  # The error of the first request is reported, and the caller tries again.
+                with suppress(Unreachable):
+                    self._register(cluster, request)
+            raise
+        if grant.is_removed:
+            self._role.abandon_database(grant.cluster)
+            credentials.delete_member_secrets()
+            write_if_changed(credentials.removal_mark, "This host was removed from its cluster.\n")
+            return True
+        self._install(grant)
+        return grant.is_current and self._follow_role(grant.cluster) and request == self._build_request()
+
+    def _build_request(self) -> Request:
+        saved = self._credentials.saved_record()
+        return Request(
+            action="sync",
+            host=self._host,
+            public_keys=self._credentials.public_keys(),
+            certificate=read_if_present(self._credentials.pki["hosts"].certificate),
+            step=saved.step if saved else 0,
+            serving=self._role.is_member and self._role.was_member,
+            resigned=self._role.has_resigned,
+        )
+
+    def _register(self, cluster: ClusterRecord, request: Request) -> None:
+        contact = Contact(location=self._role.location(), identity=self._credentials.identity(self._host))
+        pki = self._credentials.pki["members" if self._role.is_member else "hosts"]
+        self._ask_members(cluster, request.changed(action="adopt", contact=contact), pki.certificate, pki.key)
+
+    def _ask_members(self, cluster: ClusterRecord, request: Request, certificate: Path, key: Path) -> Grant:
+        """Return the grant of the first member that has a quorum, or else the newest grant."""
+        names = random.sample(list(cluster.members), len(cluster.members))
+        grants, failures = [], []
+        for name in sorted(names, key=lambda name: name in self._failed_members):
+            if self._is_stopping():
+                break
+            self._failed_members.add(name)
+            try:
+                grant = request_grant(cluster.members[name], request, certificate, key)
+            except (Forbidden, Unreachable) as error:
+                failures.append(error.message)
+                continue
+            if grant.cluster.revision < cluster.revision:
+                failures.append(f"the database of member '{name}' is outdated")
+            elif grant.is_current:
+                self._failed_members.remove(name)
+                return grant
+            else:
+                grants.append(grant)
+        if not grants:
+            raise Unreachable("; ".join(sorted(set(failures))), "run 'vswitchctl cluster status' on a member")
+        return max(grants, key=lambda grant: grant.cluster.revision)
+
+    def _install(self, grant: Grant) -> None:
+        for certificate in self._credentials.install(grant):
+            LOG.info("renewed the certificate %s", certificate)
+        if (saved := self._credentials.saved_record()) is not None:
+            self._role.close_retired_connections(saved, grant.cluster)
+        # The record is saved last, so that an interrupted installation is repeated.
+        self._credentials.save_record(grant.cluster)
+
+    def _follow_role(self, cluster: ClusterRecord) -> bool:
+        """Take the role that the record gives this host. Return False if the record must change first."""
+        if self._host in cluster.members:
+            if self._role.has_resigned:
+                return False
+            self._role.become_member(cluster)
+        elif self._role.is_member and not self._role.was_member:
+            # The operator has run `db join`. The write access to the database proves the membership.
+            contact = Contact(location=self._role.location(), identity=self._credentials.identity(self._host))
+            self._store.update(
+                lambda roster: roster.with_host(
+                    self._host, roster.hosts[self._host].changed(contact=contact)
+                ).with_member(self._host)
+            )
+            return False
+        else:
+            self._role.become_client(cluster)
+            if self._credentials.pki["hosts"].ca_key.exists():
+                self._credentials.delete_member_secrets()
+        return True

@@ -1,0 +1,134 @@
+"""Store this host's keys and certificates, and its copy of the cluster record. Methods may raise OSError."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.membership.messages import Grant
+from vswitchctl.membership.records import CA_KINDS, CaKind, ClusterRecord
+from vswitchctl.pki import authority, pem
+from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.private_file import write_private
+
+RENEWAL_DAYS: Final = authority.HOST_CERTIFICATE_DAYS // 3
+"""A certificate is renewed when it expires in fewer than this many days."""
+
+
+class Credentials:
+    """The files in `pki_dir`. `directory` holds the files that only the `cluster` commands use."""
+
+    def __init__(self, pki_dir: Path, directory: Path | None = None) -> None:
+        hosts = Directory(pki_dir)
+        self.pki: dict[CaKind, Directory] = {"hosts": hosts, "members": hosts.members}
+        self.directory = directory or hosts.cluster
+        self.identity_file = self.directory / "identity.crt"
+        self.identity_key_file = self.directory / "identity.key"
+        self.removal_mark = self.directory / "removed"
+        self._record_file = self.directory / "cluster.json"
+        self._ca_keys = self.directory / "ca-keys"
+
+    def identity(self, host: str) -> str:
+        """Return this host's identity certificate, after creating it if necessary."""
+        identity = read_if_present(self.identity_file)
+        if not identity or authority.common_name(pem.load(identity)) != host:
+            identity = pem.create_identity(self._key("identity"), host)
+            write_if_changed(self.identity_file, identity)
+        return identity
+
+    def public_keys(self) -> dict[CaKind, str]:
+        return {kind: pem.public_key(self._key(kind)) for kind in CA_KINDS}
+
+    def _key(self, name: str) -> str:
+        """Return a private key that was created on this host, unlike a key from `pki issue`."""
+        file = self.directory / f"{name}.key"
+        if not file.exists():
+            write_if_changed(file, pem.create_key())
+        return file.read_text()
+
+    def saved_record(self) -> ClusterRecord | None:
+        """Return the cluster record that this host has applied last. Raises UserError."""
+        text = read_if_present(self._record_file)
+        try:
+            return ClusterRecord.model_validate_json(text) if text else None
+        except ValidationError as error:
+            raise UserError(f"the file {self._record_file} is damaged", "delete the file") from error
+
+    def save_record(self, cluster: ClusterRecord) -> None:
+        """Save the cluster record, and delete the keys of the CAs that no longer sign."""
+        previous = self.saved_record()
+        write_if_changed(self._record_file, cluster.model_dump_json())
+        for ca in previous.signing_cas - cluster.signing_cas if previous else ():
+            self._ca_key_file(ca).unlink(missing_ok=True)
+
+    def ca_key(self, ca: str) -> str:
+        """Return the key of a CA. Raises Unreachable if this host has not received the key."""
+        if key := read_if_present(self._ca_key_file(ca)):
+            return key
+        raise Unreachable("the member has not received the current CA keys yet", "try again")
+
+    def add_ca_key(self, ca: str, key: str) -> None:
+        write_if_changed(self._ca_key_file(ca), key)
+
+    def create_ca(self) -> str:
+        """Create a CA, store its key, and return its certificate."""
+        key = pem.create_key()
+        ca = pem.create_ca(key)
+        self.add_ca_key(ca, key)
+        return ca
+
+    def _ca_key_file(self, ca: str) -> Path:
+        return self._ca_keys / f"{pem.fingerprint(ca)}.key"
+
+    def install(self, grant: Grant, *, replace: bool = False) -> list[Path]:
+        """Write the files of a grant, and return the paths of the renewed certificates.
+
+        A certificate stays in place while it is good enough, unless `replace` is true.
+        """
+        for ca in grant.cluster.signing_cas if grant.ca_keys else ():
+            self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
+        renewed = []
+        for kind, certificate in grant.certificates.items():
+            pki, trust = self.pki[kind], grant.cluster.trust[kind]
+            write_if_changed(pki.ca, trust.bundle)
+            if grant.ca_keys:
+                write_if_changed(pki.ca_key, self.ca_key(trust.signer))
+            if replace or _needs_renewal(pki, trust.signer):
+                write_private(pki.certificate, certificate.encode())
+                # ovsdb-server reloads a certificate only after the time stamp of the key has changed too
+                # (stream_ssl_set_key_and_cert in lib/stream-ssl.c).
+                write_private(pki.key, self._key(kind).encode())
+                renewed.append(pki.certificate)
+        return renewed
+
+    def delete_member_secrets(self) -> None:
+        """Delete the CA keys and the member certificate."""
+        for directory in (self._ca_keys, self.pki["members"].path):
+            if directory.exists():
+                shutil.rmtree(directory)
+        self.pki["hosts"].ca_key.unlink(missing_ok=True)
+
+
+def _needs_renewal(pki: Directory, signer: str) -> bool:
+    certificate = read_if_present(pki.certificate)
+    return (
+        not pem.is_issued_by(certificate, signer)
+        or pem.days_left(certificate) < RENEWAL_DAYS
+        or not authority.matches_key(pem.load(certificate), pki.key)
+    )
+
+
+def read_if_present(file: Path) -> str:
+    try:
+        return file.read_text()
+    except FileNotFoundError:
+        return ""
+
+
+def write_if_changed(file: Path, text: str) -> None:
+    if read_if_present(file) != text:
+        write_private(file, text.encode())

@@ -1,0 +1,85 @@
+"""Decide which hosts are members, and when a CA rotation continues. These functions do no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import reduce
+from itertools import islice
+from typing import Final
+
+from vswitchctl.membership.records import CaKind, HostRecord, Roster, Trust
+
+MEMBER_COUNTS: Final = (3, 5)
+"""An even number of members survives no more failures than the next smaller number."""
+
+
+def wanted_member_count(roster: Roster) -> int:
+    """Return three or five if there are enough eligible hosts, and otherwise the current number."""
+    eligible = sum(roster.hosts[name].eligible for name in roster.contacts)
+    return max((count for count in MEMBER_COUNTS if count <= eligible), default=len(roster.cluster.members))
+
+
+def promote(roster: Roster, is_running: Callable[[str], bool]) -> Roster:
+    """Promote eligible hosts that are running, if there are enough to reach three or five members."""
+    members = roster.cluster.members
+    eligible = (name for name in roster.contacts if roster.hosts[name].eligible and name not in members)
+    candidates = list(islice(filter(is_running, eligible), max(0, MEMBER_COUNTS[-1] - len(members))))
+    count = max((count for count in MEMBER_COUNTS if count <= len(members) + len(candidates)), default=0)
+    return reduce(Roster.with_member, candidates[: max(0, count - len(members))], roster)
+
+
+def demote(roster: Roster, leader: str) -> Roster:
+    """Demote the newest member other than the leader. `leader` is the Raft address of the leader."""
+    followers = [name for name, member in roster.cluster.members.items() if member.location.raft != leader]
+    return roster.without_member(followers[-1])
+
+
+def remove_host(roster: Roster, name: str, create_ca: Callable[[], str]) -> Roster:
+    """Mark a host as removed, and begin to replace each CA that has given the host any access."""
+    # A host without a record was set up manually, and may have received any certificate or key.
+    host = roster.hosts.get(name, HostRecord(had_ca_keys=True))
+    roster = roster.without_member(name).with_host(name, host.changed(removed=True))
+    kinds: tuple[CaKind, ...] = ("hosts", "members") if host.had_ca_keys else ("hosts",)
+    return start_rotation(roster, kinds, create_ca)
+
+
+def start_rotation(roster: Roster, kinds: Collection[CaKind], create_ca: Callable[[], str]) -> Roster:
+    """Add a new CA of each kind.
+
+    An unfinished rotation starts again with a new CA, because the only copy of its key may be lost.
+    """
+    trust = {
+        kind: old.changed(accepted=(*old.accepted, create_ca()))
+        if kind in kinds or len(old.accepted) > 1
+        else old
+        for kind, old in roster.cluster.trust.items()
+    }
+    if trust["members"] != roster.cluster.trust["members"]:
+        roster = Roster(roster.cluster, roster.hosts)  # The tokens of all invitations pin the old CA.
+    return roster.with_cluster(trust=trust, rotation="accept", step=roster.cluster.step + 1)
+
+
+def lagging_hosts(roster: Roster) -> list[str]:
+    """Return the hosts that have not confirmed the latest step of a CA rotation."""
+    return [name for name in roster.contacts if roster.hosts[name].step < roster.cluster.step]
+
+
+def continue_rotation(roster: Roster, raft_addresses: Collection[str], *, is_overdue: bool) -> Roster:
+    """Go to the next step if all hosts are ready.
+
+    An overdue step needs only a majority of the database servers, so that the database keeps its quorum.
+    """
+    cluster, lagging = roster.cluster, lagging_hosts(roster)
+    ready = {member.location.raft for name, member in cluster.members.items() if name not in lagging}
+    has_majority = 2 * len(ready.intersection(raft_addresses)) > len(raft_addresses)
+    if not has_majority or (lagging and not is_overdue):
+        return roster
+    if cluster.rotation == "accept":
+        trust = {kind: old.changed(signer=old.accepted[-1]) for kind, old in cluster.trust.items()}
+        return roster.with_cluster(trust=trust, rotation="sign", step=cluster.step + 1)
+    if cluster.rotation == "sign":
+        trust = {
+            kind: Trust(accepted=(old.signer,), signer=old.signer) for kind, old in cluster.trust.items()
+        }
+        return roster.with_cluster(trust=trust, rotation="retire", step=cluster.step + 1)
+    return roster.with_cluster(rotation="")

@@ -1,0 +1,85 @@
+"""Define the messages of the membership service. A connection carries one line of JSON in each direction."""
+
+from __future__ import annotations
+
+import socket
+import time
+from typing import Final, Literal
+
+from pydantic import Field
+
+from vswitchctl.membership.records import CaKind, ClusterRecord, Contact, Record
+from vswitchctl.model.document.value_types import Name
+from vswitchctl.time_scale import scaled
+
+JOIN_SERVER_NAME: Final = "join"
+"""A member presents its member certificate instead of its identity to a client that sends this SNI name."""
+
+MAX_MESSAGE_BYTES: Final = 64 * 1024
+MESSAGE_TIMEOUT: Final = scaled(15.0)
+
+
+class Request(Record):
+    """A request of a host to a member.
+
+    - 'ca' requests the certificate of the member CA, and needs no authentication.
+    - 'join' registers `contact`. The host authenticates with the `secret` of its token.
+    - 'adopt' registers `contact`. The host authenticates with a certificate from `pki issue`.
+    - 'sync' reports `step` and `serving`. The host authenticates with its identity.
+
+    The member issues a certificate for each key in `public_keys`. `certificate` is the current host
+    certificate, whose names are kept. `resigned` is true after the command `db leave`.
+    """
+
+    action: Literal["ca", "join", "adopt", "sync"]
+    host: Name
+    secret: str = Field(default="", repr=False)
+    contact: Contact | None = None
+    public_keys: dict[CaKind, str] = Field(default_factory=dict)
+    certificate: str = ""
+    step: int = 0
+    serving: bool = False
+    resigned: bool = False
+
+
+class Grant(Record):
+    """The credentials that a host is entitled to. Only a member receives `ca_keys`, by CA fingerprint.
+
+    `is_current` is false if the replying member has no quorum, and therefore did not store the report.
+    """
+
+    cluster: ClusterRecord
+    certificates: dict[CaKind, str] = Field(default_factory=dict)
+    ca_keys: dict[str, str] = Field(default_factory=dict, repr=False)
+    is_current: bool = True
+    is_removed: bool = False
+
+
+class Reply(Record):
+    """A grant, a CA certificate or an error. If `retryable` is true, another member may succeed."""
+
+    grant: Grant | None = None
+    ca: str = ""
+    error: str = ""
+    remedy: str = ""
+    retryable: bool = False
+
+
+def send_message(connection: socket.socket, message: Record) -> None:
+    connection.settimeout(MESSAGE_TIMEOUT)
+    connection.sendall(message.model_dump_json().encode() + b"\n")
+
+
+def receive_message(connection: socket.socket) -> bytes:
+    """Read one line within the limits of size and time. Raises OSError."""
+    deadline, message = time.monotonic() + MESSAGE_TIMEOUT, b""
+    while not message.endswith(b"\n"):
+        if (remaining := deadline - time.monotonic()) <= 0:
+            raise TimeoutError("the message did not arrive in time")
+        connection.settimeout(remaining)
+        if not (chunk := connection.recv(MAX_MESSAGE_BYTES)):
+            raise ConnectionError("the connection was closed before the end of the message")
+        message += chunk
+        if len(message) > MAX_MESSAGE_BYTES:
+            raise ConnectionError(f"the message is longer than {MAX_MESSAGE_BYTES} bytes")
+    return message

@@ -1,0 +1,193 @@
+"""Create a cluster on this host, or join this host to a cluster. The caller restarts the daemon."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
+
+from vswitchctl import config_file
+from vswitchctl.cluster.members import Cluster
+from vswitchctl.drivers.processes.embedded import Embedded
+from vswitchctl.drivers.processes.intent_server import check_can_listen
+from vswitchctl.errors import Conflict, UserError
+from vswitchctl.membership.client import request_join
+from vswitchctl.membership.credentials import Credentials, read_if_present
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
+from vswitchctl.membership.join_token import JoinToken
+from vswitchctl.membership.messages import Request
+from vswitchctl.membership.records import ClusterRecord, Contact, HostRecord, Roster, Trust
+from vswitchctl.membership.store import RosterStore
+from vswitchctl.model.document.ovsdb_addresses import ServerAddress
+from vswitchctl.model.document.value_types import NAME
+from vswitchctl.pki import authority, pem
+from vswitchctl.settings import Settings, make_private
+
+OUTSIDE_ADDRESSES = ("203.0.113.1", "2001:db8::1")
+"""These documentation addresses (RFC 5737, RFC 3849) select the default route. No packet is sent to them."""
+
+
+def check_host_name(name: str) -> None:
+    """Raise UserError if a name is invalid. A certificate would make an IP address of a numeric name."""
+    if not re.fullmatch(NAME, name) or len(name) > 63 or re.fullmatch(r"\d+(\.\d+){3}", name):
+        raise UserError(
+            f"'{name}' is not a valid host name",
+            "use at most 63 letters, digits, dots, hyphens and underscores, and do not use an IP address",
+        )
+
+
+def create_cluster(settings: Settings, address: str | None) -> Settings:
+    """Create a cluster, or take over a cluster from the `db` commands. Return the new settings."""
+    check_host_name(settings.host)
+    credentials, role, store = Credentials(settings.pki_dir), DatabaseRole(settings), RosterStore(settings)
+    if role.is_member:
+        Embedded(settings).up_intent()
+        store.check_quorum()
+    if store.exists() if role.is_member else _uses_other_hosts(settings):
+        raise Conflict(
+            "this host already belongs to a cluster",
+            "to add or replace a host, run on a member: vswitchctl cluster invite NAME",
+        )
+    _check_ca_keys(credentials, role)
+    settings = _choose_address(settings, address, OUTSIDE_ADDRESSES)
+    role = DatabaseRole(settings)
+    _save_settings(settings)
+    if not role.is_member:
+        _create_database(settings, credentials, store)
+    trust = {}
+    for kind, pki in credentials.pki.items():
+        ca = pem.normalize(pki.ca.read_text())
+        credentials.add_ca_key(ca, pki.ca_key.read_text())
+        trust[kind] = Trust(accepted=(ca,), signer=ca)
+    contact = Contact(location=role.location(), identity=credentials.identity(settings.host))
+    host = HostRecord(contact=contact, names=(str(contact.location.ip),))
+    roster = Roster(ClusterRecord(members={}, trust=trust), {settings.host: host}).with_member(settings.host)
+    cluster = store.create(roster).cluster
+    credentials.save_record(cluster)
+    role.become_member(cluster)
+    return settings
+
+
+def _uses_other_hosts(settings: Settings) -> bool:
+    saved = Credentials(settings.pki_dir).saved_record()
+    has_other_members = saved is not None and bool(saved.members.keys() - {settings.host})
+    return has_other_members or settings.database_remote() != settings.private_intent_remote
+
+
+def _check_ca_keys(credentials: Credentials, role: DatabaseRole) -> None:
+    for pki in credentials.pki.values():
+        if not role.is_member and not pki.ca.exists():
+            continue
+        if not pki.ca.exists() or not authority.matches_key(pem.load(pki.ca.read_text()), pki.ca_key):
+            raise UserError(
+                f"cannot manage the certificates, because {pki.ca_key} is missing or is not the CA's key",
+                "run the command on the host where you ran 'pki init' and 'db init', or restore the key",
+            )
+
+
+def _create_database(settings: Settings, credentials: Credentials, store: RosterStore) -> None:
+    pki, location = credentials.pki["hosts"], configured_location(settings)
+    if not pki.ca.exists():
+        authority.init(pki)
+    certificate = read_if_present(pki.certificate)
+    names = authority.subject_alt_names(pem.load(certificate)) if certificate else ()
+    days = min(authority.HOST_CERTIFICATE_DAYS, max(1, pem.days_left(pki.ca.read_text())))
+    issued = authority.issue(pki, settings.host, (*names, str(location.ip)), days)
+    authority.write_certificate_files(pki.path, issued)
+    Cluster(settings).init(location.raft)
+    store.clear()
+
+
+def join_cluster(
+    settings: Settings,
+    token: JoinToken,
+    address: str | None,
+    *,
+    replace: bool,
+    stop_daemon: Callable[[], object],
+) -> Settings:
+    """Register this host with a member, and return the new settings.
+
+    The host's certificates and database change only after a member has accepted the token.
+    """
+    _check_can_join(settings, token, replace)
+    settings = settings.model_copy(update={"host": token.host})
+    settings = _choose_address(settings, address, tuple(ip for ip, _ in token.services))
+    credentials, location = Credentials(settings.pki_dir), configured_location(settings)
+    # The new keys are kept after a failure, because only the same keys can use the token again.
+    draft = Credentials(settings.pki_dir, credentials.directory.with_suffix(".new"))
+    request = Request(
+        action="join",
+        host=token.host,
+        secret=token.secret,
+        contact=Contact(location=location, identity=draft.identity(token.host)),
+        public_keys=draft.public_keys(),
+    )
+    grant = request_join(token, request, str(location.ip))
+    _save_settings(settings)
+    stop_daemon()
+    DatabaseRole(settings).abandon_database(grant.cluster)
+    credentials.delete_member_secrets()
+    draft.install(grant, replace=True)
+    draft.save_record(grant.cluster)
+    if credentials.directory.exists():
+        shutil.rmtree(credentials.directory)
+    draft.directory.rename(credentials.directory)
+    return settings
+
+
+def _check_can_join(settings: Settings, token: JoinToken, replace: bool) -> None:
+    credentials = Credentials(settings.pki_dir)
+    if "host" in settings.model_fields_set and settings.host != token.host:
+        raise UserError(
+            f"the token is for host '{token.host}', but the setting 'host' names this host '{settings.host}'",
+            f"correct the setting, or run on a member: vswitchctl cluster invite {settings.host}",
+        )
+    if replace or credentials.removal_mark.exists():
+        return
+    if not Embedded(settings).intent_is_private:
+        raise Conflict(
+            "this host already belongs to a cluster",
+            "remove the host from that cluster with 'vswitchctl cluster remove', and then add --replace",
+        )
+    if topologies := sorted(Cluster(settings).own_topologies()):
+        raise Conflict(
+            f"joining would delete the topologies of this host: {', '.join(topologies)}",
+            "add --replace to delete the topologies, or create the cluster on this host instead",
+        )
+    if credentials.pki["hosts"].ca_key.exists():
+        raise Conflict(
+            f"joining would delete the CA key {credentials.pki['hosts'].ca_key}",
+            "save the key if you still need it, and add --replace",
+        )
+
+
+def _choose_address(settings: Settings, address: str | None, destinations: tuple[str, ...]) -> Settings:
+    """Return settings whose `peer_listen` is an address of this host, and create their directories."""
+    chosen = address or settings.peer_listen or _source_address(destinations)
+    settings = settings.model_copy(update={"peer_listen": chosen})
+    check_can_listen(ServerAddress("ssl", configured_location(settings).ip, 0))
+    settings.make_directories()
+    make_private(settings.pki_dir)
+    return settings
+
+
+def _source_address(destinations: tuple[str, ...]) -> str:
+    """Return the source address of a route. Connecting a UDP socket sends nothing (see udp(7))."""
+    for destination in destinations:
+        family = socket.AF_INET6 if ip_address(destination).version == 6 else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.connect((destination, 9))
+            return str(probe.getsockname()[0])
+    raise UserError(
+        "cannot choose an address for this host, because the host has no suitable route",
+        "give the address at which the other hosts reach this host with --address",
+    )
+
+
+def _save_settings(settings: Settings) -> None:
+    config_file.save({"host": settings.host, "peer_listen": settings.peer_listen}, os.environ)

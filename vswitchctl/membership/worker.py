@@ -1,0 +1,145 @@
+"""Run the agent in the daemon of every host, and the service and the coordinator on the members."""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from contextlib import suppress
+from typing import Final
+
+from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.membership.agent import Agent
+from vswitchctl.membership.coordinator import Coordinator
+from vswitchctl.membership.credentials import Credentials
+from vswitchctl.membership.database_role import DatabaseRole, configured_location
+from vswitchctl.membership.records import ClusterRecord
+from vswitchctl.membership.server import MembershipServer
+from vswitchctl.membership.store import RosterStore
+from vswitchctl.settings import Settings
+from vswitchctl.time_scale import scaled
+from vswitchctl.worker import Worker
+
+LOG = logging.getLogger(__name__)
+
+WATCH_INTERVAL: Final = 1.0
+"""The worker compares the cluster record in the daemon's memory at this interval."""
+
+RENEWAL_INTERVAL: Final = 3600.0
+"""If nothing changes, the worker contacts a member at this interval."""
+
+MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.1, 5.0
+
+REPORT_TIMEOUT: Final = scaled(20.0)
+"""A failure becomes a problem after this many seconds, because members restart and elect leaders."""
+
+
+class MembershipWorker(Worker):
+    def __init__(self, settings: Settings, database: IntentDatabase) -> None:
+        super().__init__("manage the cluster membership", self._watch)
+        self._settings = settings
+        self._database = database
+        self._credentials = Credentials(settings.pki_dir)
+        self._role = DatabaseRole(settings)
+        self._stopping, self._roster_changed = threading.Event(), threading.Event()
+        self._agent = Agent(settings, self._stopping.is_set)
+        self._coordinator = Coordinator(settings)
+        self._server: MembershipServer | None = None
+        self._observed = ("", False)
+        self._is_synced = False
+        self._due, self._retry_interval, self._failing_since = 0.0, 0.0, math.inf
+        self._problem = ""
+
+    def problems(self) -> tuple[str, ...]:
+        return (self._problem,) if self._problem else ()
+
+    def start(self) -> None:
+        # Listen before the daemon reports that it is ready. The thread repeats and reports a failure.
+        with suppress(UserError):
+            self._update_server()
+        super().start()
+
+    def close(self) -> None:
+        self._stopping.set()
+        super().close()
+        if self._server is not None:
+            self._server.close()
+
+    def _watch(self) -> float:
+        observed = self._database.cluster_record(), self._database.connected
+        is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
+        if observed != self._observed or is_renewal_due:
+            self._observed, self._is_synced = observed, False
+            self._due = self._retry_interval = 0.0
+        if self._roster_changed.is_set() and self._is_synced:
+            self._due = self._retry_interval = 0.0
+        if time.monotonic() >= self._due:
+            self._roster_changed.clear()
+            backoff = min(max(2 * self._retry_interval, MIN_RETRY_INTERVAL), MAX_RETRY_INTERVAL)
+            self._retry_interval = RENEWAL_INTERVAL if self._attempt() else backoff
+            self._due = time.monotonic() + self._retry_interval
+        return min(WATCH_INTERVAL, max(0.0, self._due - time.monotonic()))
+
+    def _attempt(self) -> bool:
+        """Do the pending work, report a lasting failure, and return whether the work is done."""
+        try:
+            saved = self._credentials.saved_record()
+            exclusion = self._describe_exclusion(saved)
+            self._update_server()
+            is_done = bool(exclusion) or self._role.is_standalone or self._follow_cluster(saved)
+        except (VswitchctlError, OSError) as error:
+            self._failing_since = min(self._failing_since, time.monotonic())
+            if time.monotonic() - self._failing_since > REPORT_TIMEOUT:
+                self._report(f"cannot update this host's certificates or its role in the cluster: {error}")
+            return False
+        self._failing_since = math.inf
+        self._report(exclusion)
+        return is_done
+
+    def _follow_cluster(self, saved: ClusterRecord | None) -> bool:
+        text, is_connected = self._observed
+        records = filter(None, (saved, ClusterRecord.model_validate_json(text) if text else None))
+        cluster = max(records, key=lambda record: record.revision, default=None)
+        if cluster is None:
+            return True  # The operator has not run `cluster init`.
+        if not self._is_synced:
+            # A disconnected host keeps asking, because it may have missed a rotation or a new member.
+            self._is_synced = self._agent.sync(cluster, may_register=is_connected) and is_connected
+            self._update_server()
+        if self._credentials.removal_mark.exists():
+            return False  # The next attempt reports the removal.
+        return self._is_synced and (self._server is None or self._coordinator.run())
+
+    def _describe_exclusion(self, saved: ClusterRecord | None) -> str:
+        if self._credentials.removal_mark.exists():
+            return (
+                "this host was removed from the cluster, so its networks receive no changes; to join again, "
+                f"run on a member: vswitchctl cluster invite {self._settings.host}"
+            )
+        if saved and self._role.is_standalone and saved.members.keys() - {self._settings.host}:
+            return (
+                "this host has the keys of a cluster, but uses a standalone database; remove the host with "
+                "'vswitchctl cluster remove' on a member, and invite it again. If the cluster no longer "
+                f"exists, delete the directory {self._credentials.directory} and restart the daemon"
+            )
+        return ""
+
+    def _update_server(self) -> None:
+        should_serve = self._role.is_member and self._credentials.identity_file.exists()
+        if should_serve and self._server is None:
+            address, store = configured_location(self._settings).service, RosterStore(self._settings)
+            self._server = MembershipServer(address, store, self._credentials, self._on_report)
+        elif self._server is not None and not should_serve:
+            self._server.close()
+            self._server = None
+
+    def _on_report(self) -> None:
+        self._roster_changed.set()
+        self.wake()
+
+    def _report(self, problem: str) -> None:
+        if problem and problem != self._problem:
+            LOG.warning("%s", problem)
+        self._problem = problem

@@ -1,0 +1,123 @@
+"""Create and inspect certificates and keys as PEM text, the form in which the hosts exchange them."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+from vswitchctl.errors import UserError
+from vswitchctl.pki import authority
+
+PEM: Final = serialization.Encoding.PEM
+
+NO_EXPIRY: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+"""RFC 5280 section 4.1.2.5 defines this date for a certificate that does not expire."""
+
+_NOT_A_CA: Final = x509.BasicConstraints(ca=False, path_length=None)
+
+
+def create_key() -> str:
+    return authority.serialize_key(ec.generate_private_key(ec.SECP256R1())).decode()
+
+
+def public_key(key: str) -> str:
+    """Return the public key that belongs to a private key."""
+    key_format = serialization.PublicFormat.SubjectPublicKeyInfo
+    return _load_key(key).public_key().public_bytes(PEM, key_format).decode()
+
+
+def create_ca(key: str) -> str:
+    """Create a CA certificate with a unique name, by which a server can tell the CA from its predecessor."""
+    name = f"vswitchctl CA {secrets.token_hex(8)}"
+    return authority.sign_ca(_load_key(key), name, authority.CA_DAYS).public_bytes(PEM).decode()
+
+
+def issue(ca: str, ca_key: str, host_key: str, host: str, names: Iterable[str]) -> str:
+    """Issue a host certificate for the public key `host_key`. Raises UserError if the key is invalid."""
+    try:
+        key = serialization.load_pem_public_key(host_key.encode())
+    except (ValueError, UnsupportedAlgorithm) as error:
+        raise UserError(f"host '{host}' sent an invalid public key") from error
+    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
+        raise UserError(f"host '{host}' sent a public key that does not use the curve P-256")
+    all_names = dict.fromkeys((host, *names, *authority.LOOPBACK_NAMES))
+    days = authority.HOST_CERTIFICATE_DAYS
+    certificate = authority.sign_certificate(load(ca), _load_key(ca_key), key, host, all_names, days)
+    return certificate.public_bytes(PEM).decode()
+
+
+def create_identity(key: str, host: str) -> str:
+    """Create the self-signed certificate by which the members recognize a host without any CA."""
+    private_key, name = _load_key(key), _identity_name(host)
+    builder = (
+        x509.CertificateBuilder()
+        .issuer_name(name)
+        .subject_name(name)
+        .public_key(private_key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(datetime.now(UTC) - authority.MAX_CLOCK_SKEW)
+        .not_valid_after(NO_EXPIRY)
+        .add_extension(_NOT_A_CA, critical=True)
+    )
+    return builder.sign(private_key, hashes.SHA256()).public_bytes(PEM).decode()
+
+
+def check_identity(identity: str, host: str) -> None:
+    """Raise UserError unless `identity` is one certificate that names the host and is not a CA."""
+    certificate = load(identity)
+    if (
+        normalize(identity) != identity
+        or certificate.subject != _identity_name(host)
+        or [extension.value for extension in certificate.extensions] != [_NOT_A_CA]
+        or not is_issued_by(identity, identity)
+    ):
+        raise UserError(f"host '{host}' sent an invalid identity certificate")
+
+
+def load(certificate: str) -> x509.Certificate:
+    """Parse the first certificate in a text. Raises UserError."""
+    try:
+        return x509.load_pem_x509_certificate(certificate.encode())
+    except ValueError as error:
+        raise UserError(f"a certificate is invalid: {error}") from error
+
+
+def normalize(certificate: str) -> str:
+    """Return only the first certificate in a text, in a form that can be compared. Raises UserError."""
+    return load(certificate).public_bytes(PEM).decode()
+
+
+def fingerprint(certificate: str) -> str:
+    return load(certificate).fingerprint(hashes.SHA256()).hex()
+
+
+def days_left(certificate: str) -> int:
+    return (load(certificate).not_valid_after_utc - datetime.now(UTC)).days
+
+
+def is_issued_by(certificate: str, ca: str) -> bool:
+    try:
+        load(certificate).verify_directly_issued_by(load(ca))
+    except (UserError, ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def _identity_name(host: str) -> x509.Name:
+    unit = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, "vswitchctl identity")
+    return x509.Name([unit, x509.NameAttribute(NameOID.COMMON_NAME, host)])
+
+
+def _load_key(key: str) -> authority.Key:
+    private_key = serialization.load_pem_private_key(key.encode(), None)
+    if not isinstance(private_key, ec.EllipticCurvePrivateKey):
+        raise UserError("a private key is not an elliptic curve key")
+    return private_key
