@@ -24,10 +24,9 @@ from vswitchctl.intent.tables import (
     HOST,
     NON_INTENT_TABLES,
     TOPOLOGY,
-    TUNNEL_KEY,
 )
 
-OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST, TUNNEL_KEY}
+OMITTED_TABLES: Final = (NON_INTENT_TABLES | {CLAIM.name, FAILED_TUNNEL}) - {HOST}
 """The tables that are not saved.
 
 A saved API token could have been revoked, and a failure from before the boot says nothing about a tunnel.
