@@ -57,7 +57,6 @@ class MigrationCoordinator(Watcher):
     migrations: MigrationHistory
     arrived_vms: ArrivedVms
     arriving: ConnectionReceiver
-    lost_hosts: object = None
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
     _left: _Keys = frozenset()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from vswitchctl.diagnostics.health import processes
@@ -42,5 +43,12 @@ def create_health_checks(
         Observer(("vm-interface",), InterfaceObserver(loop).observe, order=120),
         *(observer for feature in features for observer in feature.observers),
     ]
+    for extension in (extension for feature in features for extension in feature.extensions):
+        position = [observer.kinds for observer in observers].index(extension.kinds)
+        observers[position] = _extend(observers[position], extension)
     detectors = [detector for feature in features for detector in feature.fault_detectors]
     return HealthMonitor(snapshot, observers), detectors
+
+
+def _extend(observer: Observer, extension: Observer) -> Observer:
+    return replace(observer, observe=lambda state: (*observer.observe(state), *extension.observe(state)))

@@ -39,6 +39,8 @@ class FeatureHealth:
     """The health checks that one feature adds to the daemon. The checks may share state."""
 
     observers: tuple[Observer, ...] = ()
+    extensions: tuple[Observer, ...] = ()
+    """These checks add faults to the results of the existing observer that has the same `kinds`."""
     uplink_judges: tuple[UplinkJudge, ...] = ()
     fault_detectors: tuple[FaultDetector, ...] = ()
 

@@ -55,9 +55,9 @@ def _observe_copies(loop: LoopHandle, running: RunningVms, snapshot: HealthSnaps
 
 def _create(sources: HealthSources) -> FeatureHealth:
     return FeatureHealth(
-        observers=(
-            Observer(("host",), partial(_observe_saved_intent, sources.loop), order=11),
-            Observer(("vm-interface",), partial(_observe_copies, sources.loop, RunningVms()), order=121),
+        extensions=(
+            Observer(("host",), partial(_observe_saved_intent, sources.loop)),
+            Observer(("vm-interface",), partial(_observe_copies, sources.loop, RunningVms())),
         )
     )
 
