@@ -29,6 +29,7 @@ from vswitchctl.features.acl.packet_log import AclLog
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reporter import Reporter
+from vswitchctl.membership.runtime import start_membership
 from vswitchctl.migration.arrived_vms import ArrivedVms
 from vswitchctl.migration.coordinator import MigrationCoordinator
 from vswitchctl.migration.history import MigrationHistory
@@ -95,7 +96,7 @@ def serve_api(
         peers=peers,
         hand_over=coordinator.send,
         aborted=coordinator.aborted,
-        process_problems=_monitor_process_problems(settings, restart_events, stack),
+        process_problems=_monitor_process_problems(settings, local_store, restart_events, stack),
         settings=lambda: place.settings,
     )
     notifier.subscribe(coordinator.wake)
@@ -144,12 +145,13 @@ def _create_migration_coordinator(
 
 
 def _monitor_process_problems(
-    settings: Settings, restarts: RestartEvents, stack: ExitStack
+    settings: Settings, store: IntentDatabase, restarts: RestartEvents, stack: ExitStack
 ) -> Callable[[], tuple[str, ...]]:
-    """Start monitoring this host's database server.
+    """Start monitoring this host's database server, and start maintaining its cluster membership.
 
     Return a function that lists the current problems, such as repeated crashes.
     """
     member = stack.enter_context(closing(LocalMemberMonitor(Cluster(settings, REPLY_TIMEOUT))))
     member.start()
-    return lambda: (*restarts.problems(), *member.problems())
+    membership_problems = start_membership(settings, store, stack)
+    return lambda: (*restarts.problems(), *member.problems(), *membership_problems())
