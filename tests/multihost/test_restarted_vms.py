@@ -152,6 +152,7 @@ def probe_for_a_vm_that_the_saved_topology_misplaces(lab: RestartLab) -> None:
     lab.start_vms("hv2", "web1")
     until(lambda: f"already replies for the address {lab.lease}" in lab.problems("hv2"), "hv2 finds web1")
     assert not lab.plugged("hv2")
+    assert lab.fetch("desk", lab.lease) == "hv3"
     for address in FLOATING_IPS.values():
         arping = ("busybox", "arping", "-b", "-c2", "-w3", "-I", "eth0", address)
         lines = lab.lan.run("ip", "netns", "exec", "world", *arping).splitlines()

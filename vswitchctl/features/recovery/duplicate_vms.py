@@ -81,8 +81,7 @@ class DuplicateVms(Worker):
         return ObservedDomains() if self._loop.domains is None else self._loop.domains.read()
 
     def _plugged_taps(self) -> frozenset[tuple[str, str]]:
-        with self._loop.paused():
-            netlink, ovs = self._loop.netlink.read(), self._loop.ovs.read()
+        netlink, ovs = self._loop.netlink.read(), self._loop.ovs.read()
         # An Open vSwitch port survives a boot, but the ownership mark of a TAP device does not.
         return frozenset(
             (vif.vm, vif.device)
