@@ -23,7 +23,7 @@ NICS = {
     "db": Nic("52:54:00:aa:00:02", "10.2.0.10/24,10.2.0.1"),
 }
 FLOATING_IPS = {"web1": "198.51.100.11", "db": "198.51.100.12"}
-FETCH = ("timeout", "1", "busybox", "wget", "-q", "-O", "-")
+FETCH = ("busybox", "wget", "-q", "-O", "-")
 
 RECOVERY_TIMEOUT = scaled(10)
 """The manual promises that a restarted VM has its network within this many seconds."""
@@ -49,14 +49,16 @@ class RestartLab(GuestLab):
         for name in NICS:
             self.virsh(host, "destroy", name)
 
-    def fetch(self, machine: str, address: str) -> str:
-        return self.lan.run("ip", "netns", "exec", machine, *FETCH, f"http://{address}/", check=False).strip()
+    def fetch(self, machine: str, address: str, timeout: int = 5) -> str:
+        command = "timeout", str(timeout), *FETCH, f"http://{address}/"
+        return self.lan.run("ip", "netns", "exec", machine, *command, check=False).strip()
 
-    def replies_from(self, host: str, *names: str) -> bool:
-        return all(self.fetch("world", FLOATING_IPS[name]) == host for name in names)
+    def replies_from(self, host: str, *names: str, timeout: int = 5) -> bool:
+        return all(self.fetch("world", FLOATING_IPS[name], timeout) == host for name in names)
 
     def fetch_through_tunnel(self) -> str:
-        return self.output("hv3", "ip", "netns", "exec", "client", *FETCH, "http://10.2.0.10/").strip()
+        command = "timeout", "5", *FETCH, "http://10.2.0.10/"
+        return self.output("hv3", "ip", "netns", "exec", "client", *command).strip()
 
     def plugged(self, host: str) -> set[str]:
         return {name for name in NICS if self.ported(host, name)}
@@ -72,7 +74,7 @@ class RestartLab(GuestLab):
 
     def assert_recovers(self, host: str, *names: str) -> None:
         start = time.monotonic()
-        until(lambda: self.replies_from(host, *names), f"the floating IPs lead to {host}")
+        until(lambda: self.replies_from(host, *names, timeout=1), f"the floating IPs lead to {host}")
         print(f"recovered after {time.monotonic() - start:.1f} s")
         assert time.monotonic() - start < RECOVERY_TIMEOUT
 
