@@ -10,6 +10,7 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Final
 
 from vswitchctl.features.recovery.dead_hosts import DeadHosts
@@ -29,6 +30,9 @@ SETTLE_INTERVAL: Final = 0.3
 """The worker waits this many seconds after a change, so that it does not delay a normal handover."""
 
 RECHECK_INTERVAL: Final = scaled(1.0)
+
+QUICK_REPLY_TIMEOUT: Final = scaled(0.3)
+"""If a host shows no sign of life within this many seconds, the other members are asked too."""
 
 PRUNE_INTERVAL: Final = 60.0
 """Obsolete rows are deleted at most this often, because the search reads the NICs of all VMs."""
@@ -57,11 +61,11 @@ class RestartedVms(Worker):
     def _reassign_vms(self) -> float | None:
         if not (self._local_store.loaded and self._dead_hosts.is_member):
             return None
-        waiting = self._waiting_vms()
+        waiting, next_round = self._waiting_vms(), time.monotonic() + RECHECK_INTERVAL
         self._undecided &= waiting.keys()
         for host in waiting:
             # If this member sees the host but a majority does not, a member of that majority acts.
-            if self._witness.observe(host).seen:
+            if self._is_seen_at_once(host):
                 continue
             is_dead, reason = self._dead_hosts.judge(host)
             if is_dead:
@@ -70,12 +74,19 @@ class RestartedVms(Worker):
                 self._undecided.add(host)
                 LOG.warning("host %s keeps its VMs, because it does not count as dead: %s", host, reason)
         if waiting:
-            return RECHECK_INTERVAL
+            return max(0.0, next_round - time.monotonic())
         if (delay := self._prune_time - time.monotonic()) > 0:
             return delay
         self._prune_time = time.monotonic() + PRUNE_INTERVAL
         self._local_store.prune_recoveries()
         return None
+
+    def _is_seen_at_once(self, host: str) -> bool:
+        """Start this member's observation of a host. A slow observation continues in the background."""
+        thread = ThreadPoolExecutor(1, "liveness")
+        observation = thread.submit(self._witness.observe, host)
+        thread.shutdown(wait=False)
+        return bool(wait([observation], QUICK_REPLY_TIMEOUT).done) and observation.result().seen
 
     def _waiting_vms(self) -> dict[str, list[Arrival]]:
         """Return the reports of VMs that run on the wrong host, by the host to which they are assigned."""
