@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemon.stack import until
+from tests.support.daemon.stack import run, until
 from tests.support.migration.guests import HYPERVISORS, GuestLab
 from tests.support.vms.domain import domain
 
@@ -78,7 +78,8 @@ def test_an_interrupted_copy_leaves_only_the_original(hosts: GuestLab, content: 
             lambda: "File processed" in hosts.output("hv1", "virsh", "domjobinfo", "store"), "the copy runs"
         )
         assert disk(hosts, "hv2").exists()
-        migrating.send_signal(ending)
+        # The parent process ignores SIGINT, because a terminal sends that signal to the command itself.
+        os.kill(int(run("pgrep", "--parent", str(migrating.pid))), ending)
         output, _ = migrating.communicate(timeout=60)
     assert ending != signal.SIGINT or (migrating.returncode == 130 and "aborted" in output), output
     until(lambda: not disk(hosts, "hv2").exists(), "the incomplete copy is deleted")
