@@ -17,6 +17,7 @@ import pytest
 from tests.support.daemon.stack import until
 from tests.support.documents import block
 from tests.support.installed.checkout import RELEASES
+from tests.support.installed.cluster_steps import form_the_cluster, replace_the_first_host
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
@@ -41,38 +42,10 @@ from tests.support.installed.sockets import assert_echoes, connect, open_socket
 from tests.support.traffic.host_stack import commands_for_a_vm, listening, macs_of
 from vswitchctl.page.graph_library import SCRIPT_NAME, VENDOR_DIRECTORY
 
-PKI = "/var/lib/vswitchctl/pki"
-
 
 def install_the_package(site: Site) -> None:
     """Follow docs/how-to/install.md."""
     site.on_each_hypervisor(lambda host: host.install_package(site.package))
-    for host, address in site.addresses.items():
-        host.write("/etc/vswitchctl/vswitchctl.conf", f"host = {host.name}\npeer_listen = {address}\n")
-
-
-def form_the_cluster(site: Site) -> None:
-    """Follow docs/how-to/form-a-cluster.md."""
-    first_address = site.addresses[site.hv1]
-    site.hv1.run(f"""
-        vswitchctl pki init
-        vswitchctl pki issue --here --address {first_address}
-        vswitchctl db init {first_address}
-    """)
-    for host in (site.hv2, site.hv3):
-        site.hv1.run(f"""
-            vswitchctl pki issue {host.name} --address {site.addresses[host]} -o /root/{host.name}.tar
-            VSWITCHCTL_PKI_DIR={PKI}/database vswitchctl pki issue {host.name} -o /root/{host.name}-member.tar
-        """)
-        for archive in (f"/root/{host.name}.tar", f"/root/{host.name}-member.tar"):
-            host.upload(site.hv1.path(archive), archive)
-        host.run(f"""
-            (umask 077 && mkdir -p {PKI}/database)
-            tar -x -C {PKI} -f /root/{host.name}.tar
-            tar -x -C {PKI}/database -f /root/{host.name}-member.tar
-            vswitchctl db join {site.addresses[host]} {first_address}
-        """)
-    site.on_each_hypervisor(lambda host: host.run("vswitchctl restart"))
 
 
 def let_libvirt_listen(site: Site) -> None:
@@ -326,6 +299,7 @@ STEPS = (
     reboot_a_host,
     stay_away_from_the_host,
     migrate_back_to_the_rebooted_host,
+    replace_the_first_host,
     run_the_doctor,
     purge_the_package,
     find_nothing_left,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -13,8 +14,10 @@ import pytest
 from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.paths import ROOT, TOPOLOGIES
+from vswitchctl.lab.lab import LABS
 
 RELEASE = "2fbbe77"
+PKI = "/var/lib/vswitchctl/pki"
 HOSTS = ("hv1", "hv2", "hv3")
 PINGS = {"hv1": ("red-1", "10.30.1.13"), "hv2": ("red-2", "10.30.1.11"), "hv3": ("red-3", "10.30.1.12")}
 
@@ -39,6 +42,23 @@ def installed(directory: Path) -> Path:
     pip = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-build-isolation", "--no-index"]
     subprocess.run([*pip, "--target", directory / "release", source], check=True)
     return directory / "release"
+
+
+def convert_the_cluster(lab: Lab) -> None:
+    """Check that the CA keys reach the other members only when the operator runs `cluster init`."""
+
+    def ca_keys(host: str) -> str:
+        return lab.on(host, "cat", f"{PKI}/ca.key", f"{PKI}/database/ca.key").stdout
+
+    assert ca_keys("hv2") == ca_keys("hv3") == ""
+    assert "ca.key is missing" in lab.output("hv2", "vswitchctl", "cluster", "init")
+    for key in ("ca.key", "database/ca.key"):  # A lab of the first release keeps the keys outside its hosts.
+        shutil.copy(LABS / lab.name / "pki" / key, lab.machine("hv1").path(f"{PKI}/{key}"))
+    keys = ca_keys("hv1")
+    lab.run("hv1", "vswitchctl", "cluster", "init")
+    lab.run("hv1", "vswitchctl", "cluster", "status", "--wait")
+    assert keys.count("BEGIN PRIVATE KEY") == 2
+    assert [ca_keys(host) for host in HOSTS] == [keys] * 3
 
 
 @pytest.mark.alone
@@ -77,6 +97,7 @@ def test_a_rolling_upgrade_loses_no_packet_and_nothing_stored(
                 file.write_text(file.read_text().replace("description: two", "description: still two"))
                 lab.run("hv3", *former, "apply", str(file), "--yes")
             until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are in sync")
+        convert_the_cluster(lab)
         # The summary of ping counts the requests that are still under way as lost. The test therefore
         # lets ping run past the upgrade, and then looks for a gap in the sequence numbers.
         last = {host: max(answered(host)) + 100 for host in HOSTS}

@@ -5,6 +5,7 @@ The whole state of a lab is stored in one directory.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import sys
@@ -39,6 +40,11 @@ UNDERLAY: Final = "underlay"
 
 API_SOCKET: Final = "/run/vswitchctl/api.sock"
 """Inside each lab host, the daemon serves its API on this socket."""
+
+CLUSTER: Final = ("vswitchctl", "cluster")
+
+MAX_CONCURRENT_JOINS: Final = 6
+"""The hosts of a lab share the CPUs, and too many starting hosts would keep the members from replying."""
 
 Report = Callable[[str, str], None]
 """A progress callback that receives a host's name and a description of the host's next step.
@@ -168,11 +174,17 @@ class Lab:
         underlay.lay()
         underlay.mend()
         self._switches(plan).lay()
-        for host in plan.hosts:
-            database.issue_certificates(plan, self.directory / "pki", host, self.machine(host))
         _run_for_each_host(plan.hosts, lambda host: self._power_on(plan, host, report))
-        self._join_cluster(plan, plan.hosts[0], report)
-        _run_for_each_host(plan.hosts, lambda host: self._start_daemons(plan, host, report))
+        new_hosts = [
+            host
+            for host in plan.hosts
+            if len(plan.hosts) > 1 and not database.has_certificate(self.machine(host))
+        ]
+        _run_for_each_host(plan.hosts, lambda host: self._start_libvirt(plan, host, report))
+        old_hosts = [host for host in plan.hosts if host not in new_hosts]
+        _run_for_each_host(old_hosts, lambda host: self._start_daemon(plan, host, report))
+        if new_hosts:
+            self._form_cluster(plan, new_hosts, report)
 
     def _power_on(self, plan: LabPlan, host: LabHost, report: Report) -> None:
         machine, hosts_lines = self.machine(host), [f"{peer.management} {peer.name}\n" for peer in plan.hosts]
@@ -185,28 +197,41 @@ class Lab:
         self._underlay(plan).connect(host, machine)
         self._switches(plan).connect(host, machine)
 
-    def _join_cluster(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        """Create or join the database cluster on `host`, if the host is meant to run a database server."""
-        command = database.membership_command(plan, host, self.machine(host))
-        if command:
-            report(host.name, " ".join(command))
-            self._run(plan, host, command, report)
+    def _form_cluster(self, plan: LabPlan, new_hosts: Sequence[LabHost], report: Report) -> None:
+        """Create the cluster if it does not exist, join the new hosts, and wait for the members."""
+        members = (host for host in plan.hosts if database.is_member(self.machine(host)))
+        member = next(members, plan.hosts[0])
+        if not database.is_managed(self.machine(member)):
+            report(member.name, "vswitchctl cluster init")
+            self._run(plan, member, (*CLUSTER, "init"), _discard)
 
-    def _start_daemons(self, plan: LabPlan, host: LabHost, report: Report) -> None:
-        machine = self.machine(host)
-        self._join_cluster(plan, host, report)
-        if plan.libvirt and "libvirt" not in machine.processes():
+        def join(host: LabHost) -> None:
+            report(host.name, "vswitchctl cluster join")
+            options = ("--eligible",) if host.name in plan.members else ()
+            invitation = self._run(
+                plan, member, (*CLUSTER, "invite", host.name, "--json", *options), _discard
+            )
+            self._run(plan, host, (*CLUSTER, "join", json.loads(invitation)["token"]), report)
+
+        _run_for_each_host([host for host in new_hosts if host != member], join, MAX_CONCURRENT_JOINS)
+        self._run(plan, member, (*CLUSTER, "status", "--wait"), _discard)
+
+    def _start_libvirt(self, plan: LabPlan, host: LabHost, report: Report) -> None:
+        if plan.libvirt and "libvirt" not in self.machine(host).processes():
             report(host.name, "libvirtd")
             self._run(plan, host, (*libvirt.START, libvirt.LISTEN), report)
+
+    def _start_daemon(self, plan: LabPlan, host: LabHost, report: Report) -> None:
+        machine = self.machine(host)
         if "daemon" in machine.processes() and not answers(machine.path(API_SOCKET)):
             # An interrupted `vswitchctl up` can leave a daemon that never reports that it is ready.
             # Kill the unresponsive daemon, so that a new daemon is started below.
             machine.kill("daemon")
-        if any(_find_host_faults(plan, self._host_view(host))):
+        if any(self._find_host_faults(plan, self._host_view(host))):
             self._run(plan, host, ("vswitchctl", "up"), report)
 
-    def _run(self, plan: LabPlan, host: LabHost, command: Sequence[str], report: Report) -> None:
-        """Run a command on a lab host and report its output. Raises UserError if the command fails."""
+    def _run(self, plan: LabPlan, host: LabHost, command: Sequence[str], report: Report) -> str:
+        """Run a command on a lab host, and report and return its output. Raises UserError on failure."""
         output = [""]
 
         def note(line: str) -> None:
@@ -215,9 +240,10 @@ class Lab:
 
         if self.machine(host).run(command, self.environment(plan, host), note):
             raise UserError(
-                f"the command '{' '.join(command)}' failed on host '{host.name}': {output[-1]}",
+                f"the command '{' '.join(command[:3])}' failed on host '{host.name}': {output[-1]}",
                 f"to delete the whole lab, run: vswitchctl lab down {self.name}",
             )
+        return "\n".join(output)
 
     def _start(self, machine: Machine, names: str, more: Mapping[str, str] | None = None) -> None:
         machine.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -244,8 +270,20 @@ class Lab:
         link_faults: tuple[LabFault, ...] = ()
         if self._underlay_machine.pid is not None:
             link_faults = (*self._underlay(plan).faults(), *self._switches(plan).faults())
-        faults = (*link_faults, *(fault for host in hosts for fault in _find_host_faults(plan, host)))
+        faults = (*link_faults, *(fault for host in hosts for fault in self._find_host_faults(plan, host)))
         return LabView(name=self.name, file=plan.file, hosts=hosts, faults=faults)
+
+    def _find_host_faults(self, plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
+        """Yield the faults of a lab host: either the host is powered off, or programs have stopped."""
+        if host.pid is None:
+            yield LabFault(kind="host", hosts=(host.name,))
+            return
+        pids: dict[FaultKind, int | None] = {"daemon": host.daemon, "ovs": host.ovs}
+        if len(plan.hosts) == 1 or database.is_member(self.machine(plan.host(host.name))):
+            pids["db"] = host.db
+        if plan.libvirt:
+            pids["libvirt"] = host.libvirt
+        yield from (LabFault(kind=kind, hosts=(host.name,)) for kind, pid in pids.items() if pid is None)
 
     def _host_view(self, host: LabHost) -> LabHostView:
         machine = self.machine(host)
@@ -274,12 +312,16 @@ class Lab:
             LABS.rmdir()
 
 
-def _run_for_each_host(hosts: Sequence[LabHost], work: Callable[[LabHost], None]) -> None:
+def _discard(host: str, line: str) -> None:
+    """Ignore the output of a command."""
+
+
+def _run_for_each_host(hosts: Sequence[LabHost], work: Callable[[LabHost], None], limit: int = 0) -> None:
     """Call `work` for all hosts in parallel, and wait for every call to finish.
 
     If any calls fail, the exception of the first failed host in `hosts` is raised.
     """
-    with ThreadPoolExecutor(len(hosts)) as threads:
+    with ThreadPoolExecutor(limit or len(hosts) or 1) as threads:
         futures = [threads.submit(work, host) for host in hosts]
     for future in futures:
         future.result()
@@ -291,16 +333,3 @@ def _add_lines(file: Path, lines: Sequence[str]) -> None:
     missing = [line for line in lines if line not in content]
     if missing:
         file.write_text(content + "".join(missing))
-
-
-def _find_host_faults(plan: LabPlan, host: LabHostView) -> Iterator[LabFault]:
-    """Yield the faults of a lab host: either the host is powered off, or programs have stopped."""
-    if host.pid is None:
-        yield LabFault(kind="host", hosts=(host.name,))
-        return
-    pids: dict[FaultKind, int | None] = {"daemon": host.daemon, "ovs": host.ovs}
-    if plan.host(host.name) in database.members(plan):
-        pids["db"] = host.db
-    if plan.libvirt:
-        pids["libvirt"] = host.libvirt
-    yield from (LabFault(kind=kind, hosts=(host.name,)) for kind, pid in pids.items() if pid is None)

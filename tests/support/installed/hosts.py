@@ -21,8 +21,8 @@ class Hosts(ExitStack):
         return iter(self._hosts)
 
     def boot(self, name: str, root: Path, plug_nics: Callable[[Host], None] | None = None) -> Host:
-        """Boot a new host from a cached root directory."""
-        host = Host(name, Disk.overlay(root, self._directory / name), plug_nics)
+        """Boot a new host from a cached root directory. The host may have the name of a lost host."""
+        host = Host(name, Disk.overlay(root, self._directory / f"{name}-{len(self._hosts)}"), plug_nics)
         self._hosts.append(host)
         self.callback(host.power_off)
         host.boot()

@@ -49,6 +49,7 @@ class Site:
     def __init__(self, hosts: Hosts, release: int) -> None:
         self.package = prepared_package(release)
         root = prepared_root(release, HYPERVISOR, self.package)
+        self._hosts, self._root = hosts, root
         self.rack = Rack(hosts.boot("rack", root), tuple(VLANS.values()))
         self.outside = self.rack.add_server("outside", VLANS["wan"], f"{SITE_ROUTER}/24", INTERNET_SERVER)
         """The network namespace of the site's router, which stands for everything outside the site."""
@@ -66,6 +67,15 @@ class Site:
         hosts.callback(self.web2.close)
         self.leases: dict[Vm, str] = {}
         """The address that each VM received first."""
+
+    def reinstall_first_host(self) -> None:
+        """Replace hv1, which must be powered off, with a host that has a new disk and the same address."""
+        address = self.addresses.pop(self.hv1)
+        self.hv1 = self.hypervisors[0] = self._hosts.boot("hv1", self._root, self.rack.plug_nics)
+        self.addresses[self.hv1] = address
+        configure_nic(self.hv1, MANAGEMENT_NIC, f"{address}/24")
+        upload_image(self.hv1)
+        configure_libvirt({self.hv1: address})
 
     @property
     def database(self) -> Path:

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from vswitchctl.errors import NotFound, UserError
-from vswitchctl.lab.database import STATE_DIRECTORY, issue_certificates
-from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabPlan, plan_lab, read_plan
 from vswitchctl.model.topology import Topology
-from vswitchctl.pki.authority import Directory, rotate
 
 
 def plan(hosts: dict[str, Any]) -> LabPlan:
@@ -58,18 +54,6 @@ def test_the_management_network_keeps_out_of_the_files_way() -> None:
     taken = ("169.254.0.1/16", "198.18.0.1/15", "100.64.0.1/10")
     with pytest.raises(UserError, match="overlap all candidate subnets"):
         plan({f"h{number}": {"address": address} for number, address in enumerate(taken)})
-
-
-def test_certificates_are_renewed_on_the_first_host(tmp_path: Path) -> None:
-    made = plan(HOSTS)
-    for host in made.hosts:
-        issue_certificates(made, tmp_path / "authorities", host, Machine(tmp_path / host.name))
-    places = {host.name: Directory(tmp_path / host.name / STATE_DIRECTORY / "pki") for host in made.hosts}
-    assert [name for name, pki in places.items() if pki.ca_key.exists()] == ["hv1"]
-    for pki in (places["hv1"], places["hv1"].members):
-        before = pki.certificate.read_bytes()
-        assert made.hosts[0].management in rotate(pki, "hv1").names
-        assert pki.certificate.read_bytes() != before
 
 
 HOSTS = {f"hv{number}": {"address": f"192.0.2.{number}/24"} for number in range(1, 7)}
