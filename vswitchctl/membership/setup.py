@@ -44,6 +44,11 @@ def create_cluster(settings: Settings, address: str | None) -> Settings:
     """Create a cluster, or take over a cluster from the `db` commands. Return the new settings."""
     check_host_name(settings.host)
     credentials, role, store = Credentials(settings.pki_dir), DatabaseRole(settings), RosterStore(settings)
+    if credentials.removal_mark.exists():
+        raise Conflict(
+            "this host still has the state of the cluster from which it was removed",
+            "join that cluster again, or delete the host's networks and state: vswitchctl down --purge",
+        )
     if role.is_member:
         Embedded(settings).up_intent()
         store.check_quorum()
@@ -85,7 +90,9 @@ def _check_ca_keys(credentials: Credentials, role: DatabaseRole) -> None:
         if not pki.ca.exists() or not authority.matches_key(pem.load(pki.ca.read_text()), pki.ca_key):
             raise UserError(
                 f"cannot manage the certificates, because {pki.ca_key} is missing or is not the CA's key",
-                "run the command on the host where you ran 'pki init' and 'db init', or restore the key",
+                "run the command on the host where you ran 'pki init' and 'db init', or restore the key"
+                if role.is_member
+                else f"restore the key, or delete the directory {pki.path} to start with a new CA",
             )
 
 

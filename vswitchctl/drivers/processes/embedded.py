@@ -28,6 +28,7 @@ from vswitchctl.drivers.processes.ovs_daemon import OvsDaemon, start_database
 from vswitchctl.drivers.processes.pidfile import end_process, read_pid, wait_exit
 from vswitchctl.drivers.processes.supervisor import Servers
 from vswitchctl.errors import Conflict, UserError
+from vswitchctl.pki.directory import Directory
 from vswitchctl.settings import UNIX, Settings, answers, make_private
 from vswitchctl.time_scale import scaled
 
@@ -246,9 +247,11 @@ class Embedded:
         self._vswitchd.stop()
 
     def _purge(self) -> None:
-        """Delete the databases and logs of vswitchctl, and leave any other files in `state_dir` alone."""
+        """Delete the databases, the logs and the cluster identity. Other files in `state_dir` remain."""
         self._intent.purge()
         self._settings.database_servers_file.unlink(missing_ok=True)
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(Directory(self._settings.pki_dir).cluster)
         (self._state / "daemon.log").unlink(missing_ok=True)
         shutil.rmtree(self._ovs_state, ignore_errors=True)
         for directory in (self._state, self._run):
