@@ -20,6 +20,7 @@ from tests.support.installed.checkout import RELEASES
 from tests.support.installed.cluster_steps import form_the_cluster, replace_the_first_host
 from tests.support.installed.host import Host
 from tests.support.installed.hosts import Hosts
+from tests.support.installed.power_cut import start_one_host_after_a_power_cut, start_the_other_hosts
 from tests.support.installed.rack import MANAGEMENT_NIC, TRUNK_NIC
 from tests.support.installed.site import (
     BLOCKED_TIMEOUT,
@@ -212,7 +213,7 @@ def migrate_with_open_connections(site: Site, destination: Host) -> None:
     ):
         assert_echoes(inbound, "before the migration")
         assert_echoes(outbound, "before the migration")
-        site.web1.host.run(f"vswitchctl migrate web1 --to {destination.name}")
+        destination.run(f"vswitchctl migrate web1 --to {destination.name}")
         assert destination.run("virsh domstate web1").strip() == "running"
         # The server sends first. The ACL admits this packet only if the connection was transferred.
         assert_echoes(outbound, "after the migration")
@@ -299,6 +300,8 @@ STEPS = (
     reboot_a_host,
     stay_away_from_the_host,
     migrate_back_to_the_rebooted_host,
+    start_one_host_after_a_power_cut,
+    start_the_other_hosts,
     replace_the_first_host,
     run_the_doctor,
     purge_the_package,
