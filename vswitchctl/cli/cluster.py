@@ -145,10 +145,11 @@ def join(
     The host takes the name in the token, and its daemon is restarted. The host's private keys are created on
     this host and never leave it.
     """
-    from vswitchctl.cluster.members import Cluster
+    from vswitchctl.cluster.members import check_reachable
     from vswitchctl.daemon import launch
     from vswitchctl.membership.join_token import decode_token
     from vswitchctl.membership.setup import join_cluster
+    from vswitchctl.model.document.ovsdb_addresses import member_address
 
     previous = _load_settings(ctx)
     invitation = decode_token(sys.stdin.readline() if token == "-" else token)  # noqa: S105 (not a secret)
@@ -156,7 +157,7 @@ def join(
         previous, invitation, address, replace=replace, stop_daemon=lambda: launch.stop_daemon(previous)
     )
     try:
-        Cluster(settings).status()
+        check_reachable([member_address(relay) for relay in settings.database_remote().split(",")])
     except Unreachable as error:
         raise Unreachable(
             f"this host has joined, but cannot read the database: {error.message}",

@@ -104,7 +104,7 @@ class Cluster:
                 self._check_not_member()
                 self._check_no_topologies()
             self._server.check_place(listen_address)
-            _check_reachable(members)
+            check_reachable(members)
             saved_file = self._replace(
                 lambda draft, _: _create_joining_file(draft, listen_address, members), "before-cluster"
             )
@@ -457,7 +457,7 @@ def _create_joining_file(draft: Path, place: ServerAddress, others: Sequence[Ser
     run_tool("join-cluster", str(draft), DATABASE, str(place), *map(str, others))
 
 
-def _check_reachable(members: Sequence[ServerAddress]) -> None:
+def check_reachable(members: Sequence[ServerAddress]) -> None:
     """Raise Unreachable if none of the given cluster members accepts a TCP connection."""
     reasons = []
     for member in members:

@@ -25,7 +25,7 @@ def members(plan: LabPlan) -> tuple[LabHost, ...]:
     return tuple(plan.host(name) for name in plan.members)
 
 
-def environment(plan: LabPlan, host: LabHost) -> dict[str, str]:
+def environment(plan: LabPlan, host: LabHost, machine: Machine) -> dict[str, str]:
     """Return the environment variables for the daemon of a lab host.
 
     The variables set the database address and the address at which the daemon listens for other daemons. A
@@ -34,7 +34,7 @@ def environment(plan: LabPlan, host: LabHost) -> dict[str, str]:
     """
     servers = members(plan)
     peers = {"VSWITCHCTL_PEER_LISTEN": host.management} if len(plan.hosts) > 1 else {}
-    if host in servers:
+    if host in servers or is_managed(machine) or not has_certificate(machine):
         return peers
     remotes = (f"ssl:{server.management}:{INTENT_PORT}" for server in servers)
     return {"VSWITCHCTL_INTENT_REMOTE": ",".join(remotes), **peers}

@@ -113,7 +113,7 @@ class Lab:
         """
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
         path = os.pathsep.join((str(Path(sys.executable).parent), inherited.get("PATH", os.defpath)))
-        return {**inherited, "PATH": path, **database.environment(plan, host)}
+        return {**inherited, "PATH": path, **database.environment(plan, host, self.machine(host))}
 
     def inside(self, name: str) -> tuple[Machine, dict[str, str]]:
         """Return the container called `name` and the environment for commands that run in it.
