@@ -138,6 +138,7 @@ class Session(jsonrpc.Session):  # type: ignore[misc]
         """Use other servers from now on. The connection stays open if its server is among `remotes`."""
         self.remotes, self.next_remote = random.sample(remotes, len(remotes)), 0
         if self.get_name() not in remotes:
+            self.pick_remote()  # A session that is not connected would otherwise still try the old server.
             self.reset_backoff()
             self.force_reconnect()
 
