@@ -27,8 +27,9 @@ SHARED = TOPOLOGY.replace("interface: eno1", "interface: mgmt0, shared_with_host
 def boot(lab: Lab, name: str) -> None:
     """Boot one host. The command `lab heal` would boot all hosts."""
     running = next(candidate for candidate in labs() if candidate.name == lab.name)
-    for start in (running._power_on, running._start_daemons):
-        start(running.plan, running.plan.host(name), lambda *_: None)
+    host = running.plan.host(name)
+    running._power_on(running.plan, host, print)
+    running._run(running.plan, host, ("vswitchctl", "up"), print)
 
 
 def test_the_cluster_forms_again_through_a_restored_uplink(tmp_path: Path) -> None:

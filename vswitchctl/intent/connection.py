@@ -323,14 +323,10 @@ class IntentConnection(Client):
 
     def _without_majority(self, consequence: str) -> Unreachable:
         return Unreachable(
-            (
-                _join_sentences(
-                    (
-                        f"the intent database at {self.remote} does not accept writes, because it cannot "
-                        "reach a majority of its cluster"
-                    ),
-                    consequence,
-                )
+            _join_sentences(
+                f"the intent database at {self.remote} does not accept writes, because it cannot reach a "
+                "majority of its cluster",
+                consequence,
             ),
             (
                 "run 'vswitchctl db status' to see which cluster members are missing (existing networks "

@@ -362,13 +362,6 @@ class _MemberCollector:
                     "the NIC another MAC address"
                 )
 
-    def _release_advice(self, end: str, member: Member) -> str:
-        """Explain how to free a MAC address, if the interface `end` has joined on another host."""
-        vm = self.nodes.get(end.partition(":")[0])
-        if vm is None or vm.host in (None, member.host):
-            return ""
-        return f". If the other VM was lost with its host, run: vswitchctl vm release {vm.domain}"
-
     def _problems(self, member: Member, network: Network) -> Iterator[str]:
         """Yield the reasons why a NIC cannot join its network."""
         group, policy = find_port_group(network, member.portgroup)
@@ -376,10 +369,11 @@ class _MemberCollector:
         yield from self._reservations(member.mac, networks)
         for end, owner_network in self._macs.get(member.mac, ()):
             if owner_network in networks:
-                yield (
-                    f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
-                    f"{self._release_advice(end, member)}"
-                )
+                text = f"the NIC's MAC address is already used by '{end}'; give the NIC another MAC address"
+                vm = self.nodes.get(end.partition(":")[0])
+                if vm is not None and vm.host not in (None, member.host):
+                    text += f". If that VM was lost with its host, run: vswitchctl vm release {vm.domain}"
+                yield text
             elif self._declared.networks[owner_network].tenant != network.tenant:
                 yield OTHER_TENANT_MESSAGE
         if policy is None:
