@@ -62,7 +62,7 @@ class Administration:
         return JoinToken(name, secret, pem.fingerprint(cluster.trust["members"].signer), services)
 
     def find(self, name: str) -> Literal["host", "invited", "removed"]:
-        """Return what a name stands for. Raises NotFound."""
+        """Return whether `name` is a current, an invited or a removed host. Raises NotFound."""
         roster = self._store.read()
         if name in roster.contacts or name in self._unregistered_hosts(roster):
             return "host"
@@ -84,7 +84,7 @@ class Administration:
         self._store.update(delete_invitation)
 
     def check_removal(self, name: str) -> None:
-        """Refuse a removal that would cut off other hosts or cost the database its quorum."""
+        """Refuse a removal that would disconnect other hosts or leave the database without a quorum."""
         if name == self._host:
             raise UserError("a member cannot remove itself", "run the command on another member")
         roster = self._store.read()

@@ -1,4 +1,4 @@
-"""Keep this host's certificates and its role in line with the cluster record."""
+"""Update this host's certificates and its role to match the cluster record."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Agent:
         try:
             grant = self._ask_members(cluster, request, *identity)
         except Unreachable:
-            if may_register:  # The error of the first request is reported, and the caller tries again.
+            if may_register:  # Even if registering succeeds, raise the error so that the caller retries.
                 with suppress(Unreachable):
                     self._register(cluster, request)
             raise
@@ -106,13 +106,16 @@ class Agent:
         self._credentials.save_record(grant.cluster)
 
     def _follow_role(self, cluster: ClusterRecord) -> bool:
-        """Take the role that the record gives this host. Return False if the record must change first."""
+        """Make this host a member or a client, as the cluster record specifies.
+
+        Return False if the cluster record must be updated first.
+        """
         if self._host in cluster.members:
             if self._role.has_resigned:
                 return False
             self._role.become_member(cluster)
         elif self._role.is_member and not self._role.was_member:
-            # The operator has run `db join`. The write access to the database proves the membership.
+            # The operator has run `db join`. Only a real member has the write access that this update needs.
             contact = Contact(location=self._role.location(), identity=self._credentials.identity(self._host))
             self._store.update(
                 lambda roster: roster.with_host(

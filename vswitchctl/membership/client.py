@@ -31,7 +31,7 @@ def request_grant(member: Contact, request: Request, certificate: Path, key: Pat
 
 
 def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
-    """Send a join to the first member that proves that it has a certificate from the token's CA.
+    """Send a join request to the first member that presents a certificate from the token's CA.
 
     No other server receives the secret. Raises Forbidden and Unreachable.
     """
@@ -39,7 +39,7 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
     for service in token.services:
         try:
             ca_request = Request(action="ca", host=token.host)
-            # Keep only the certificate whose fingerprint is checked, because the reply is not authenticated.
+            # The reply is not authenticated, so trust only the certificate whose fingerprint is checked.
             ca = pem.normalize(_exchange(service, _context(None), ca_request, source_ip).ca)
             if pem.fingerprint(ca) == token.fingerprint:
                 return _grant_of(_exchange(service, _context(ca), request, source_ip))

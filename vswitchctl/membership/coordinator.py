@@ -36,7 +36,10 @@ class Coordinator:
         self._step, self._step_started = 0, 0.0
 
     def run(self) -> bool:
-        """Make the next change that is due, and return whether the work is done. Raises VswitchctlError."""
+        """Make the next necessary change to the members or the CAs.
+
+        Return True if no work remains. Raises VswitchctlError.
+        """
         if not self._store.has_quorum():
             return False
         roster = self._store.update(self._decide)

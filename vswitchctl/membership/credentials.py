@@ -20,7 +20,10 @@ RENEWAL_DAYS: Final = authority.HOST_CERTIFICATE_DAYS // 3
 
 
 class Credentials:
-    """The files in `pki_dir`. `directory` holds the files that only the `cluster` commands use."""
+    """Manages the certificates and keys in `pki_dir`.
+
+    The attribute `directory` is the directory for the files that only the `cluster` commands use.
+    """
 
     def __init__(self, pki_dir: Path, directory: Path | None = None) -> None:
         hosts = Directory(pki_dir)
@@ -44,7 +47,7 @@ class Credentials:
         return {kind: pem.public_key(self._key(kind)) for kind in CA_KINDS}
 
     def _key(self, name: str) -> str:
-        """Return a private key that was created on this host, unlike a key from `pki issue`."""
+        """Return a private key that this host has created. A key from `pki issue` is never returned."""
         file = self.directory / f"{name}.key"
         if not file.exists():
             write_if_changed(file, pem.create_key())
@@ -59,7 +62,7 @@ class Credentials:
             raise UserError(f"the file {self._record_file} is damaged", "delete the file") from error
 
     def save_record(self, cluster: ClusterRecord) -> None:
-        """Save the cluster record, and delete the keys of the CAs that no longer sign."""
+        """Save the cluster record, and delete the keys of the CAs that no longer sign certificates."""
         previous = self.saved_record()
         write_if_changed(self._record_file, cluster.model_dump_json())
         for ca in previous.signing_cas - cluster.signing_cas if previous else ():
@@ -87,7 +90,8 @@ class Credentials:
     def install(self, grant: Grant, *, replace: bool = False) -> list[Path]:
         """Write the files of a grant, and return the paths of the renewed certificates.
 
-        A certificate stays in place while it is good enough, unless `replace` is true.
+        An existing certificate is replaced only if it expires soon, is not from the signing CA or does not
+        match its key. If `replace` is true, the certificate is always replaced.
         """
         for ca in grant.cluster.signing_cas if grant.ca_keys else ():
             self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])

@@ -21,7 +21,7 @@ LOG = logging.getLogger(__name__)
 
 
 def configured_location(settings: Settings) -> Location:
-    """Return the location that follows from the settings. Raises UserError."""
+    """Return this host's IP address and ports according to the settings. Raises UserError."""
     _, ip, port = parse_address(peer_address(settings.peer_listen), "peer_listen")
     if port == 65535:
         raise UserError("the cluster also needs the port after the port of peer_listen", "use a lower port")
@@ -41,7 +41,7 @@ class DatabaseRole:
 
     @property
     def was_member(self) -> bool:
-        """Return whether the last role that this class has set up is the role of a member."""
+        """Return whether this class most recently configured the host as a member."""
         return read_if_present(self._settings.database_servers_file) == self._server.remote
 
     @property
@@ -90,7 +90,7 @@ class DatabaseRole:
         write_if_changed(self._settings.database_servers_file, relays)
 
     def close_retired_connections(self, old: ClusterRecord, new: ClusterRecord) -> None:
-        """Restart each server that has accepted a CA that is now retired.
+        """Restart each server that trusted a retired CA, to close the server's existing connections.
 
         TLS checks a certificate only at the start of a connection. Raft keeps an incoming connection even
         from a removed server (raft_conn_should_stay_open in ovsdb/raft.c).

@@ -10,7 +10,7 @@ from typing import Final
 from vswitchctl.membership.records import CaKind, HostRecord, Roster, Trust
 
 MEMBER_COUNTS: Final = (3, 5)
-"""An even number of members survives no more failures than the next smaller number."""
+"""The counts are odd because, for example, four members survive no more failures than three members."""
 
 
 def wanted_member_count(roster: Roster) -> int:
@@ -55,7 +55,7 @@ def start_rotation(roster: Roster, kinds: Collection[CaKind], create_ca: Callabl
         for kind, old in roster.cluster.trust.items()
     }
     if trust["members"] != roster.cluster.trust["members"]:
-        roster = Roster(roster.cluster, roster.hosts)  # The tokens of all invitations pin the old CA.
+        roster = Roster(roster.cluster, roster.hosts)  # Drop the invitations: their tokens name the old CA.
     return roster.with_cluster(trust=trust, rotation="accept", step=roster.cluster.step + 1)
 
 
@@ -65,9 +65,10 @@ def lagging_hosts(roster: Roster) -> list[str]:
 
 
 def continue_rotation(roster: Roster, raft_addresses: Collection[str], *, is_overdue: bool) -> Roster:
-    """Go to the next step if all hosts are ready.
+    """Advance the CA rotation to its next step if all hosts are ready.
 
-    An overdue step needs only a majority of the database servers, so that the database keeps its quorum.
+    If the step has timed out (`is_overdue`), only a majority of the database servers must be ready. That
+    majority ensures that the database keeps its quorum.
     """
     cluster, lagging = roster.cluster, lagging_hosts(roster)
     ready = {member.location.raft for name, member in cluster.members.items() if name not in lagging}

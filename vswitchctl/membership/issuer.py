@@ -33,7 +33,7 @@ class Issuer:
         return self._grant(roster, request)
 
     def sync(self, request: Request, client_certificate: str) -> Grant:
-        """Store the report of a registered host.
+        """Store the state that a registered host reports, and return the host's credentials.
 
         A member without a quorum also replies, because the quorum may depend on a renewed certificate.
         """
@@ -51,7 +51,8 @@ class Issuer:
         cluster, host = roster.cluster, roster.hosts[request.host]
         if host.removed:
             return Grant(cluster=cluster, is_removed=True)
-        # A repeated join does not prove that the client has the identity key, so it receives no CA key.
+        # Only a 'sync' request receives CA keys. A repeated 'join' request does not prove that the client has
+        # the private key of the identity.
         is_member = request.action == "sync" and request.host in cluster.members
         certificates = {}
         for kind, public_key in request.public_keys.items():
@@ -71,7 +72,7 @@ def _join(roster: Roster, request: Request, source_ip: str) -> Roster:
     if invitation is None or not hmac.compare_digest(invitation.digest, digest(request.secret)):
         raise Forbidden("the token is wrong, or its invitation was replaced or withdrawn", remedy)
     keys_digest = digest(request.model_dump_json(include={"contact", "public_keys"}))
-    # Only the same request can be repeated. A host does that if the reply was lost.
+    # A used token is valid only for an identical request, which a host sends if the reply was lost.
     if invitation.used_by and (invitation.used_by != keys_digest or name not in roster.contacts):
         raise Forbidden("the token has already been used", remedy)
     if invitation.expires <= time.time():

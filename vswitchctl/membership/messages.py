@@ -13,7 +13,7 @@ from vswitchctl.model.document.value_types import Name
 from vswitchctl.time_scale import scaled
 
 JOIN_SERVER_NAME: Final = "join"
-"""A member presents its member certificate instead of its identity to a client that sends this SNI name."""
+"""If a client sends this SNI name, the member presents its member certificate instead of its identity."""
 
 MAX_MESSAGE_BYTES: Final = 64 * 1024
 MESSAGE_TIMEOUT: Final = scaled(15.0)
@@ -43,7 +43,9 @@ class Request(Record):
 
 
 class Grant(Record):
-    """The credentials that a host is entitled to. Only a member receives `ca_keys`, by CA fingerprint.
+    """The certificates and keys that a member sends to a host.
+
+    `ca_keys` maps the fingerprint of each CA to its private key. Only a member receives these keys.
 
     `is_current` is false if the replying member has no quorum, and therefore did not store the report.
     """

@@ -98,7 +98,10 @@ class Trust(Record):
 
     @property
     def bundle(self) -> str:
-        """Return the content of ca.crt. The signer comes first, because `pki issue` uses the first CA."""
+        """Return the content of ca.crt.
+
+        The signing CA comes first, because `pki issue` uses the first CA in the file.
+        """
         return "".join(dict.fromkeys((self.signer, *self.accepted)))
 
 

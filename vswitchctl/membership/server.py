@@ -158,7 +158,10 @@ class MembershipServer:
             return Reply(error=error.message, remedy=error.remedy, retryable=error.retryable)
 
     def _register(self, request: Request, certificate: str, ip: str) -> Reply:
-        """Handle a join or an adoption within the rate limit, and write the result to the audit log."""
+        """Handle a 'join' or 'adopt' request if the rate limit allows it.
+
+        The result is written to the audit log.
+        """
         with self._lock:
             delay = self._joins.take(f"{request.action} {site_of(ip)}")
         if delay:

@@ -32,7 +32,10 @@ OUTSIDE_ADDRESSES = ("203.0.113.1", "2001:db8::1")
 
 
 def check_host_name(name: str) -> None:
-    """Raise UserError if a name is invalid. A certificate would make an IP address of a numeric name."""
+    """Raise UserError if a host name is invalid.
+
+    A name must not look like an IP address, because a certificate would store the name as an IP address.
+    """
     if not re.fullmatch(NAME, name) or len(name) > 63 or re.fullmatch(r"\d+(\.\d+){3}", name):
         raise UserError(
             f"'{name}' is not a valid host name",
@@ -41,7 +44,7 @@ def check_host_name(name: str) -> None:
 
 
 def create_cluster(settings: Settings, address: str | None) -> Settings:
-    """Create a cluster, or take over a cluster from the `db` commands. Return the new settings."""
+    """Create a cluster, or convert a cluster that the `db` commands created. Return the new settings."""
     check_host_name(settings.host)
     credentials, role, store = Credentials(settings.pki_dir), DatabaseRole(settings), RosterStore(settings)
     if credentials.removal_mark.exists():
@@ -125,7 +128,7 @@ def join_cluster(
     settings = settings.model_copy(update={"host": token.host})
     settings = _choose_address(settings, address, tuple(ip for ip, _ in token.services))
     credentials, location = Credentials(settings.pki_dir), configured_location(settings)
-    # The new keys are kept after a failure, because only the same keys can use the token again.
+    # The new keys are kept after a failure, because a retry with the same token must use the same keys.
     draft = Credentials(settings.pki_dir, credentials.directory.with_suffix(".new"))
     request = Request(
         action="join",
@@ -174,7 +177,10 @@ def _check_can_join(settings: Settings, token: JoinToken, replace: bool) -> None
 
 
 def _choose_address(settings: Settings, address: str | None, destinations: tuple[str, ...]) -> Settings:
-    """Return settings whose `peer_listen` is an address of this host, and create their directories."""
+    """Return settings in which `peer_listen` is an address of this host.
+
+    This function also creates the directories that the settings specify.
+    """
     chosen = address or settings.peer_listen or _source_address(destinations)
     settings = settings.model_copy(update={"peer_listen": chosen})
     check_can_listen(ServerAddress("ssl", configured_location(settings).ip, 0))
@@ -184,7 +190,10 @@ def _choose_address(settings: Settings, address: str | None, destinations: tuple
 
 
 def _source_address(destinations: tuple[str, ...]) -> str:
-    """Return the source address of a route. Connecting a UDP socket sends nothing (see udp(7))."""
+    """Return the local IP address that this host uses to reach one of the destinations.
+
+    No packet is sent, because connecting a UDP socket only selects a route (see udp(7)).
+    """
     for destination in destinations:
         family = socket.AF_INET6 if ip_address(destination).version == 6 else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:

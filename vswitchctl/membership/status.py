@@ -105,7 +105,7 @@ def read_status(settings: Settings) -> MembershipView:
 
 
 def _describe_host(roster: Roster, name: str, servers: Mapping[str, MemberView] | None) -> ClusterHostView:
-    """Describe a host. `servers` is None if the Raft status is unknown, because this host is no member."""
+    """Describe a host. `servers` is None if the local host is not a member and so has no Raft status."""
     host, is_member = roster.hosts[name], name in roster.cluster.members
     location = roster.contacts[name].location
     state = "ready"

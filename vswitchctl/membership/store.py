@@ -101,7 +101,10 @@ class RosterStore:
 
 
 def _with_next_revision(roster: Roster) -> Roster:
-    """Raise the revision. The clock keeps it increasing even after a recovery from an older database."""
+    """Return the roster with a higher revision.
+
+    The revision is based on the current time, so it increases even after a recovery from an older database.
+    """
     return roster.with_cluster(revision=max(roster.cluster.revision + 1, int(time.time() * 1000)))
 
 

@@ -25,7 +25,7 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 WATCH_INTERVAL: Final = 1.0
-"""The worker compares the cluster record in the daemon's memory at this interval."""
+"""At this interval, the worker checks whether the daemon's copy of the cluster record has changed."""
 
 RENEWAL_INTERVAL: Final = 3600.0
 """If nothing changes, the worker contacts a member at this interval."""
@@ -33,7 +33,10 @@ RENEWAL_INTERVAL: Final = 3600.0
 MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL = 0.1, 5.0
 
 REPORT_TIMEOUT: Final = scaled(20.0)
-"""A failure becomes a problem after this many seconds, because members restart and elect leaders."""
+"""A failure is reported only after it has lasted this many seconds.
+
+Short failures are normal while the members restart or elect a leader.
+"""
 
 
 class MembershipWorker(Worker):
@@ -56,7 +59,8 @@ class MembershipWorker(Worker):
         return (self._problem,) if self._problem else ()
 
     def start(self) -> None:
-        # Listen before the daemon reports that it is ready. The thread repeats and reports a failure.
+        # Listen before the daemon reports that it is ready. If listening fails, the worker thread tries again
+        # and reports the error.
         with suppress(UserError):
             self._update_server()
         super().start()
@@ -105,7 +109,8 @@ class MembershipWorker(Worker):
         if cluster is None:
             return True  # The operator has not run `cluster init`.
         if not self._is_synced:
-            # A disconnected host keeps asking, because it may have missed a rotation or a new member.
+            # A disconnected host repeats its request, because it may have missed a CA rotation or the
+            # promotion of a new member.
             self._is_synced = self._agent.sync(cluster, may_register=is_connected) and is_connected
             self._update_server()
         if self._credentials.removal_mark.exists():

@@ -1,1 +1,1 @@
-"""Recovery from failures: a host boots without the database, and a VM follows a restart on any host."""
+"""Let a host boot without the database, and reconnect a VM that was restarted on another host."""

@@ -32,7 +32,7 @@ _DESTINATION_MAC, _ARP_TARGET_MAC = slice(0, 6), slice(32, 38)
 
 
 def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -> dict[str, str]:
-    """Probe the addresses of all VMs at once, and describe each conflict by the VM's UUID.
+    """Probe the addresses of all VMs at once, and return a mapping from VM UUID to conflict description.
 
     Raises Unreachable and ApplyError.
     """
@@ -56,7 +56,8 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
                     openflow.send_frames(bridge, probes)
                 for _, frame in listener.receive(time.monotonic() + interval):
                     sender_mac, sender_ip = sender_of(frame) or ("", "")
-                    # RFC 5227 section 2.6 allows a broadcast reply, which names the prober only inside.
+                    # RFC 5227 section 2.6 allows a broadcast reply. Such a reply contains the probe's MAC
+                    # address only in the ARP target field.
                     for prober in (frame[_DESTINATION_MAC], frame[_ARP_TARGET_MAC]):
                         if uuid := targets.get((prober, sender_ip)):
                             conflicts[uuid] = f"{sender_mac} already replies for the address {sender_ip}"
@@ -70,7 +71,8 @@ def find_address_conflicts(openflow: OpenFlowDriver, vms: Iterable[RunningVm]) -
 def _probe_mac(topology: str, network: str) -> bytes:
     """Return a source MAC address that identifies a network, and that other networks cannot guess.
 
-    The VM's own MAC address would make the physical switch send the traffic of the real VM to this host.
+    A probe must not use the VM's MAC address. Otherwise, the physical switch would send the VM's traffic to
+    this host, even if the VM runs elsewhere.
     """
     return b"\x02" + blake2b(f"{topology}/{network}".encode(), digest_size=5, key=_SECRET).digest()
 

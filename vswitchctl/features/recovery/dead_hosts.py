@@ -37,7 +37,7 @@ class Verdict(NamedTuple):
 
 
 def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
-    """Request the observations of all members at once, and return as soon as a majority sees no life."""
+    """Query all members in parallel, and return as soon as a majority sees no sign of life."""
     threads = ThreadPoolExecutor(max(1, len(members)), "liveness")
     replies = {threads.submit(observe): member for member, observe in members.items()}
     threads.shutdown(wait=False)

@@ -1,7 +1,7 @@
 """Keep a VM unplugged if the same VM runs on another host. vswitchctl never stops a VM.
 
 There are two cases:
-- The topologies come from this host's disk. A VM is then plugged only after a search for the VM has failed.
+- This host uses its saved topologies. A VM is then plugged only if a search finds no other copy of the VM.
 - The cluster has assigned a plugged VM to another host, because this host seemed to be dead.
 """
 
@@ -64,7 +64,9 @@ class DuplicateVms(Worker):
         self._suspected_since: dict[str, float] = {}
 
     def require_admission(self) -> None:
-        """Plug no further VM without a search. Call this method before the saved topologies are restored.
+        """Require a search for other copies before any further VM is plugged.
+
+        Call this method before the saved topologies are restored.
 
         VMs that are plugged already stay plugged, so that a restart of the daemon interrupts no traffic.
         """
@@ -106,7 +108,7 @@ class DuplicateVms(Worker):
     def _admit(
         self, vms: Collection[RunningVm], domains: ObservedDomains, admitted: frozenset[tuple[str, str]]
     ) -> float | None:
-        """Admit the VMs that neither a reachable host nor an address probe shows elsewhere."""
+        """Allow each VM to be plugged, unless another host or an address probe reports a copy of the VM."""
         if not (domains.silent or any(domain.unread for domain in domains.domains)):
             admitted &= {
                 (vm.uuid, nic.device) for vm in domains.domains if vm.active for nic in vm.interfaces
@@ -146,7 +148,7 @@ class DuplicateVms(Worker):
 
         A VM that has just migrated here also belongs to another host until the handover, and must keep its
         port. A VM is therefore a copy only if the other host runs the VM too, or if the other host does not
-        reply and the VM was taken away from this host.
+        reply and the VM previously belonged to this host.
         """
         now, misplaced = time.monotonic(), [vm for vm in vms if vm.host != self._loop.host]
         self._once_assigned = {

@@ -14,7 +14,8 @@ from vswitchctl.model.views.recovery import ReleasedNic, ReleaseView
 def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) -> ReleaseView:
     """Release the NICs of the VM with this name or UUID. Raises NotFound, Conflict and Unreachable.
 
-    A replacement often has the name of the lost VM, so a name selects only VMs whose hosts are all dead.
+    A new VM often has the same name as the lost VM. A name therefore selects a VM only if all hosts that have
+    a row for that VM are dead.
     """
     rows = [row for stored in store.read().values() for row in stored.members]
     uuids = {row.domain for row in rows if domain in (row.domain, row.domain_name)}

@@ -1,7 +1,7 @@
-"""Give a restarted VM its network if the VM's previous host is dead.
+"""Connect a restarted VM to its network if the VM's previous host is dead.
 
 A host that runs a VM of another host publishes an `Arrival`. Normally, the other host then hands the VM over.
-If the other host is dead, a member of the database cluster does so.
+If the other host is dead, a member of the database cluster writes the handover.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ class RestartedVms(Worker):
         waiting, next_round = self._waiting_vms(), time.monotonic() + RECHECK_INTERVAL
         self._undecided &= waiting.keys()
         for host in waiting:
-            # If this member sees the host but a majority does not, a member of that majority acts.
+            # Skipping the host is safe: if a majority of the members cannot see the host, one of those
+            # members reassigns the VMs.
             if self._is_seen_at_once(host):
                 continue
             is_dead, reason = self._dead_hosts.judge(host)
@@ -82,14 +83,17 @@ class RestartedVms(Worker):
         return None
 
     def _is_seen_at_once(self, host: str) -> bool:
-        """Start this member's observation of a host. A slow observation continues in the background."""
+        """Return whether this member sees a sign of life from `host` within QUICK_REPLY_TIMEOUT.
+
+        A check that takes longer continues in the background.
+        """
         thread = ThreadPoolExecutor(1, "liveness")
         observation = thread.submit(self._witness.observe, host)
         thread.shutdown(wait=False)
         return bool(wait([observation], QUICK_REPLY_TIMEOUT).done) and observation.result().seen
 
     def _waiting_vms(self) -> dict[str, list[Arrival]]:
-        """Return the reports of VMs that run on the wrong host, by the host to which they are assigned."""
+        """Return the arrivals of VMs that run outside their assigned host, grouped by the assigned host."""
         waiting = defaultdict[str, list[Arrival]](list)
         for arrival in self._local_store.guests_on_their_way()[1]:
             stored = self._store_of(arrival).read().get(arrival.topology) if arrival.running else None

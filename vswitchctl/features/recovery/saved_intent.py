@@ -20,12 +20,13 @@ from vswitchctl.worker import Worker
 LOG = logging.getLogger(__name__)
 
 FILE_NAME: Final = "intent.db.saved"
-"""The name begins like the name of the database file, so that a purge deletes both files."""
+"""This name starts with the name of the database file, so that a purge deletes both files."""
 
 DATABASE_TIMEOUT: Final = scaled(10.0)
 """After its start, the daemon waits this many seconds for the database before it uses the saved topologies.
 
-The wait covers a Raft election, so that an ordinary reboot applies no outdated ACL.
+The wait is long enough for a Raft election, so that a host does not apply outdated ACLs after a normal
+reboot.
 """
 
 SAVE_INTERVAL: Final = 0.5
@@ -35,7 +36,11 @@ RETRY_INTERVAL: Final = 5.0
 
 
 class SavedState(NamedTuple):
-    """`restored_from` is the time of the saved topologies that are in use. `error` is a fault of the file."""
+    """The state of the file with the saved topologies.
+
+    If the host uses restored topologies, `restored_from` is the time at which they were saved. `error`
+    explains why the file cannot be read or written.
+    """
 
     restored_from: datetime | None = None
     error: str = ""

@@ -93,7 +93,8 @@ class Witness:
             if not replies:
                 raise self._cannot_observe()
             return "the host's switch replies on the LAN" if any(replies.values()) else ""
-        # Without a shared network, only the kernel's reply tells a stopped daemon from a dead host.
+        # Without a shared network, only a reply from the host's kernel can show that the host is alive while
+        # its daemon is stopped.
         return "the host's kernel replies" if not tunnels and self._does_kernel_reply(host) else ""
 
     def _does_kernel_reply(self, host: str) -> bool:
