@@ -40,10 +40,11 @@ def certificate_facts(settings: Settings) -> Iterator[CertificateFact]:
     This covers the certificates of the CA, the host, the database cluster and the API server. A missing
     certificate is reported only if the settings require it. Raises OSError.
     """
-    pki = Directory(settings.pki_dir)
-    yield from _inspect_directory(pki, settings.host, needed=bool(settings.peer_listen))
+    pki, is_managed = Directory(settings.pki_dir), settings.database_servers_file.exists()
+    for fact in _inspect_directory(pki, settings.host, needed=bool(settings.peer_listen)):
+        yield replace(fact, is_managed=is_managed)
     for fact in _inspect_directory(pki.members, settings.host):
-        yield replace(fact, home=str(pki.members.path))
+        yield replace(fact, home=str(pki.members.path), is_managed=is_managed)
     if settings.api_listen and settings.api_cert != pki.certificate:
         yield _inspect_certificate(settings.api_cert, key=settings.api_key)
 

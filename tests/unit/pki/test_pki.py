@@ -144,7 +144,7 @@ def test_show_is_a_table_and_says_what_is_wrong(cli: CommandLine, pki: Directory
     shown = cli.run("pki", "show")
     until = datetime.now(UTC) + timedelta(days=3)
     assert f"hv1            {until:%Y-%m-%d}   2" in shown.out
-    assert "expires in 2 days; to replace the CA, run: vswitchctl pki rotate" in shown.err
+    assert "expires in 2 days; to renew the certificate, run: vswitchctl pki rotate" in shown.err
     pki.key.write_bytes(authority.issue(pki, "hv1").key)
     assert (
         "host.crt is unusable: the certificate does not match the private key in the same directory"
@@ -158,7 +158,7 @@ def test_certificates_of_the_databases_members_are_watched_too(cli: CommandLine,
     authority.write_certificate_files(pki.members.path, authority.issue(pki.members, "hv1", ["192.0.2.1"], 3))
     renew = f"VSWITCHCTL_PKI_DIR={pki.members.path} vswitchctl pki"
     assert (
-        f"{pki.members.certificate} expires in 2 days; to replace the CA, run: {renew} rotate"
+        f"{pki.members.certificate} expires in 2 days; to renew the certificate, run: {renew} rotate"
         in cli.run("pki", "show").err
     )
     pki.members.ca_key.unlink()
@@ -207,3 +207,9 @@ def test_a_key_of_another_authority_signs_nothing(pki: Directory, tmp_path: Path
     pki.ca_key.write_bytes(other.ca_key.read_bytes())
     with pytest.raises(UserError, match="does not match the CA certificate"):
         authority.issue(pki, "hv2")
+
+
+def test_a_managed_host_is_not_told_to_renew_by_hand(cli: CommandLine, pki: Directory) -> None:
+    authority.write_certificate_files(pki.path, authority.issue(pki, "hv1", days=3))
+    pki.path.with_name("intent.servers").write_text("ssl:192.0.2.1:6641")
+    assert "expires in 2 days; the daemon renews this certificate" in cli.run("pki", "show").err

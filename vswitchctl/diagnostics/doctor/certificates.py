@@ -50,13 +50,18 @@ def faults(certificate: CertificateFact, now: float) -> Iterator[tuple[str, str,
     command = (
         f"VSWITCHCTL_PKI_DIR={certificate.home} vswitchctl pki" if certificate.home else "vswitchctl pki"
     )
-    if not certificate.host:
+    if certificate.is_managed and not certificate.unknown:
+        remedy = (
+            "the daemon renews this certificate when it can reach a member. Run 'vswitchctl restart' on this "
+            "host, and then 'vswitchctl cluster status' on a member"
+        )
+    elif not certificate.host:
         remedy = "get a new certificate from the CA that issued this certificate"
     elif certificate.authority:
         remedy = (
             f"run: {command} issue --here"
             if certificate.unknown
-            else f"to replace the CA, run: {command} rotate"
+            else f"to renew the certificate, run: {command} rotate"
         )
     else:
         from vswitchctl.pki.authority import address_options  # Defer the slow cryptography import.

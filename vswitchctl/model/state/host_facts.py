@@ -117,6 +117,7 @@ class CertificateFact:
       certificate is unavailable.
     - `authority` is true if the CA's private key is on this host.
     - `home` is the value of VSWITCHCTL_PKI_DIR that commands need for this certificate, if any.
+    - `is_managed` is true if the cluster renews the certificate automatically.
     """
 
     path: Path
@@ -129,6 +130,7 @@ class CertificateFact:
     ca: bool | None = None
     authority: bool = False
     home: str = ""
+    is_managed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
