@@ -51,9 +51,10 @@ SETTLE_INTERVAL = 1.0
 """The seconds to wait after a task, so that its CPU time includes the daemons' background workers."""
 
 
-def vswitchctl(*arguments: str) -> None:
+def vswitchctl(*arguments: str, environment: dict[str, str] | None = None) -> None:
     """Run a vswitchctl command, and exit with its output if it fails."""
-    result = subprocess.run([VSWITCHCTL, *arguments], capture_output=True, text=True, check=False)
+    command = [VSWITCHCTL, *arguments]
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     if result.returncode:
         sys.exit(f"bench/site: vswitchctl {' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
 
@@ -109,7 +110,8 @@ def measure_lab(stack: ExitStack, directory: Path, hosts: int, vms: int, rounds:
     write_file()
     stack.callback(subprocess.run, [VSWITCHCTL, "lab", "down", lab], stdout=subprocess.DEVNULL)
     lab_up = partial(vswitchctl, "lab", "up", str(file), "--name", lab, "--timeout", str(COMMAND_TIMEOUT))
-    figures = {"lab_up_ms": measure(lab_up, 1)[0]}
+    default_timeouts = {**os.environ, "VSWITCHCTL_TIME_SCALE": "1"}  # The lab's daemons inherit the variable.
+    figures = {"lab_up_ms": measure(partial(lab_up, environment=default_timeouts), 1)[0]}
     machines = [Machine(LABS / lab / "hosts" / f"hv{number}") for number in range(1, hosts + 1)]
     daemons = [machine.processes()["daemon"] for machine in machines]
     socket = machines[0].path(API_SOCKET)

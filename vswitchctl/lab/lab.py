@@ -110,8 +110,13 @@ class Lab:
         """Return the environment variables for a command on a lab host.
 
         The command inherits the current environment, except for the real host's VSWITCHCTL_* variables.
+        VSWITCHCTL_TIME_SCALE is inherited too, because a lab host is as slow as the real host.
         """
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith(PREFIX)}
+        inherited = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(PREFIX) or name == f"{PREFIX}TIME_SCALE"
+        }
         path = os.pathsep.join((str(Path(sys.executable).parent), inherited.get("PATH", os.defpath)))
         return {**inherited, "PATH": path, **database.environment(plan, host, self.machine(host))}
 

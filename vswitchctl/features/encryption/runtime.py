@@ -25,7 +25,6 @@ from vswitchctl.features.encryption.status import (
 from vswitchctl.model.state.resources import Remark
 from vswitchctl.reconcile.feature_hooks import RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.encryption import EncryptedMesh, inner_address
 from vswitchctl.worker import Worker
 
@@ -34,7 +33,7 @@ LOG = logging.getLogger(__name__)
 KEY_CHECK_INTERVAL: Final = 1.0
 """The interval, in seconds, at which the worker looks for new public keys in its replica of the database."""
 
-DRIFT_CHECK_INTERVAL: Final = scaled(10.0)
+DRIFT_CHECK_INTERVAL: Final = 10.0
 """The interval, in seconds, for reading the device again. WireGuard reports no changes of its settings."""
 
 
