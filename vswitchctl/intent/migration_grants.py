@@ -64,7 +64,7 @@ class MigrationGrantStore(IntentClient):
             try:
                 self._connection.execute(_DeleteGrantCommand(request.digest(secret)))
             except VswitchctlError as error:  # The migration has already started, and must continue.
-                LOG.warning("cannot delete a used migration grant from the database: %s", error)
+                LOG.warning("cannot delete the temporary permission for a migration: %s", error)
 
     def is_granted(self, request: GrantedRequest, secret: str) -> bool:
         """Return whether a member has permitted the request. Wait briefly if the grant is still unknown."""

@@ -53,7 +53,7 @@ def request_join(token: JoinToken, request: Request, source_ip: str) -> Grant:
             f"to get a new token, run on a member: vswitchctl cluster invite {token.host}",
         )
     raise Unreachable(
-        f"cannot join through any member: {'; '.join(failures)}",
+        f"cannot join the cluster, because the request failed on every member: {'; '.join(failures)}",
         "check that the daemons of the members are running and that no firewall blocks the port",
     )
 

@@ -93,7 +93,7 @@ def _check_ca_keys(credentials: Credentials, role: DatabaseRole) -> None:
         if not pki.ca.exists() or not authority.matches_key(pem.load(pki.ca.read_text()), pki.ca_key):
             raise UserError(
                 f"cannot manage the certificates, because {pki.ca_key} is missing or is not the CA's key",
-                "run the command on the host where you ran 'pki init' and 'db init', or restore the key"
+                "run the command on the host where you ran 'pki init' and 'db init', or restore the CA key"
                 if role.is_member
                 else f"restore the key, or delete the directory {pki.path} to start with a new CA",
             )

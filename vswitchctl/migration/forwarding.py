@@ -115,7 +115,7 @@ class RemoteMigrations:
         source = self._source_host
         if hosts_before((0, 7, 0), [source], self._peers.registered()):
             raise Conflict(
-                f"host '{source}' runs a release before 0.7.0, so other hosts cannot control its migrations",
+                f"cannot control the migrations of host '{source}', because it runs a release before 0.7.0",
                 f"run the command on host '{source}', or upgrade that host",
             )
         try:

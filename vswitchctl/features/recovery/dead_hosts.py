@@ -46,7 +46,7 @@ def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
         try:
             view = reply.result()
         except (VswitchctlError, OSError, ValueError) as error:
-            objections.append(f"member {replies[reply]} cannot tell ({error})")
+            objections.append(f"member {replies[reply]} could not check the host ({error})")
             continue
         if view.seen:
             objections.append(f"member {replies[reply]} reports that {view.evidence}")

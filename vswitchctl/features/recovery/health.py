@@ -48,8 +48,8 @@ def _observe_copies(loop: LoopHandle, running: RunningVms, snapshot: HealthSnaps
                 reason=f"VM {vm.domain.name} runs on host {host} but is unplugged there, because the VM "
                 f"belongs to host {vm.host}",
                 remedy="If the VM runs on both hosts, stop one copy at once with 'virsh destroy', because "
-                f"two copies can corrupt a shared disk. The copy on host {host} gets the network when host "
-                f"{vm.host} reports that its copy has stopped, or when that host is dead.",
+                f"two copies can corrupt a shared disk. The copy on host {host} is connected when host "
+                f"{vm.host} reports that its copy has stopped, or when host {vm.host} is dead.",
             )
 
 

@@ -73,7 +73,7 @@ def correct_settings(
                 LOG.info("adding the WireGuard peer %s with the public key %s", endpoint, key)
                 settings |= {"allowed_ips": allowed_ips, "replace_allowed_ips": True}
             wireguard.set(WIREGUARD_DEVICE, peer=settings)
-        # Another endpoint does not count, because WireGuard follows the source address of a peer's packets.
+        # A changed endpoint is not drift, because WireGuard updates it from the packets of the peer.
         has_changed |= is_missing
     return has_changed
 
