@@ -335,7 +335,9 @@ class _MemberRowBuilder:
         """
         former_addresses = former.ip.split() if former is not None and former.network == nic.network else []
         pool, holder = self._network(nic.network), (nic.domain, nic.mac)
-        if reservation := self.reservations.get((nic.network, nic.mac)):
+        reservation = self.reservations.get((nic.network, nic.mac))
+        # A NIC keeps the addresses in its current row, because another NIC may have used the reservation.
+        if reservation and not (former_addresses and former in self._reported):
             former_addresses = reservation.addresses
             pool.release(reservation.note, former_addresses)
         try:
