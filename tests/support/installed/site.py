@@ -76,6 +76,7 @@ class Site:
         configure_nic(self.hv1, MANAGEMENT_NIC, f"{address}/24")
         upload_image(self.hv1)
         configure_libvirt({self.hv1: address})
+        self.hv1.run("systemctl try-restart libvirtd")  # libvirt reads qemu.conf only when it starts.
 
     @property
     def database(self) -> Path:
