@@ -16,7 +16,7 @@ from tests.support.daemon.stack import until
 from tests.support.lab.labs import Lab
 from tests.support.samples.encrypted_site import VNI, encrypted_site
 from tests.support.traffic import frames
-from vswitchctl.time_scale import TIME_SCALE, scaled
+from vswitchctl.time_scale import scaled
 from vswitchctl.topology.queries.encryption import inner_address
 
 pytestmark = pytest.mark.wireguard
@@ -26,23 +26,18 @@ SECRET = b"top-secret-text!"
 KEY_FILE = "/var/lib/vswitchctl/wireguard.key"
 SO_RCVBUFFORCE = 33
 
-MAX_DAEMON_TIME_SCALE = 10
-"""With the full time scale of the emulated VM, a daemon would wait five minutes for a missing database."""
-
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     file = tmp_path_factory.mktemp("encryption") / "site.json"
     file.write_text(json.dumps(encrypted_site()))
-    lab, patch = Lab(file), pytest.MonkeyPatch()
-    patch.setenv("VSWITCHCTL_TIME_SCALE", str(min(TIME_SCALE, MAX_DAEMON_TIME_SCALE)))
+    lab = Lab(file)
     try:
         lab.up()
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {"system"}
         until(lambda: pings(lab), "the tunnel works")
         yield lab
     finally:
-        patch.undo()
         lab.down()
 
 
