@@ -226,4 +226,4 @@ def test_without_encryption_the_capture_and_the_forgery_succeed(lab: Lab) -> Non
     apply(lab, encrypted_site())
     assert delivered_forgeries(lab) == set()
     lab.run("hv1", "vswitchctl", "plan", str(lab.file))  # The exit code 0 means that nothing would change.
-    lab.run("hv1", "vswitchctl", "verify")
+    lab.run("hv1", "vswitchctl", "verify", "site")

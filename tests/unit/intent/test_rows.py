@@ -85,6 +85,9 @@ def test_schema_is_the_database() -> None:
         "Migration",
         "Departure",
         "Confirmation",
+        "Cluster_Record",
+        "Tunnel_Key",
+        "Migration_Grant",
         "RBAC_Role",
     ]
     assert ["host", "device"] in SCHEMA["tables"]["Claim"]["indexes"]
