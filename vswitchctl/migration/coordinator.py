@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection, Iterator, Mapping, Set
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
@@ -21,7 +21,7 @@ from vswitchctl.migration.departed_vms import MEASURED_SECONDS
 from vswitchctl.migration.history import MigrationHistory, count_port_flows
 from vswitchctl.migration.incoming_connections import ConnectionReceiver
 from vswitchctl.migration.namespaces import migrating_namespaces
-from vswitchctl.migration.state_machine import Guest, GuestState, desired_reports, expected_moves
+from vswitchctl.migration.state_machine import Guest, desired_reports, expected_moves
 from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.migrated_vms import Arrival, Move
@@ -59,7 +59,6 @@ class MigrationCoordinator(Watcher):
     arriving: ConnectionReceiver
     _handed: threading.Condition = field(default_factory=threading.Condition)
     _sent: dict[tuple[str, str], str] = field(default_factory=dict)
-    _left: _Keys = frozenset()
     _machines: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
@@ -112,7 +111,7 @@ class MigrationCoordinator(Watcher):
             sent = dict(self._sent)
         moves, arrivals = self.store.guests_on_their_way()
         incoming = self.arriving.expected() | self.migrations.under_way()
-        vms = self._mark_left(self._guests(moves, arrivals, incoming))
+        vms = self._guests(moves, arrivals, incoming)
         guests = [*vms, *self._namespaces(moves, sent, incoming)]
         self.migrations.begin(guests)
         self._ask_incoming(guests)
@@ -133,17 +132,6 @@ class MigrationCoordinator(Watcher):
         if self.migrations.waiting:
             return MEASURED_SECONDS
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
-
-    def _mark_left(self, vms: Collection[Guest]) -> list[Guest]:
-        """Mark the VMs that have left this host, so that a restart is not mistaken for a failed migration."""
-        self._left = {
-            (vm.topology, vm.node)
-            for vm in vms
-            if vm.moves
-            and vm.at != self.host
-            and (vm.state is GuestState.ABSENT or (vm.topology, vm.node) in self._left)
-        }
-        return [replace(vm, has_left=True) if (vm.topology, vm.node) in self._left else vm for vm in vms]
 
     def _predict(self, moves: Collection[Move], arrivals: Collection[Arrival]) -> None:
         """Ask the reconcile loop to compile in advance the flows needed after the running migrations."""

@@ -52,7 +52,6 @@ class Guest:
     - `base` is the VM's bridge according to the topology file.
     - `ported` is true if all NICs of the VM have switch ports on this host.
     - `moves` and `arrivals` are the reports that the hosts have published about the VM's migrations.
-    - `has_left` is true if the VM has been absent from this host since it was assigned to another host.
     """
 
     topology: str
@@ -64,7 +63,6 @@ class Guest:
     moves: tuple[Move, ...] = ()
     arrivals: tuple[Arrival, ...] = ()
     domain: str = ""
-    has_left: bool = False
 
     @property
     def at(self) -> str:
@@ -124,9 +122,13 @@ def _desired_move(host: str, guest: Guest) -> Move | None:
 
 
 def _may_resume(host: str, guest: Guest) -> bool:
-    """Check whether the VM's latest migration started on `host`, and can still fail."""
+    """Check whether the VM's latest migration started on `host`, and can still fail.
+
+    A VM keeps its ports on the source host until the migration has succeeded. A VM without ports was
+    therefore started again, and may be a second copy.
+    """
     last_number = max((move.number for move in guest.moves), default=0)
-    return not guest.has_left and any(
+    return guest.ported and any(
         move.host == host and move.to == guest.at and move.number == last_number for move in guest.moves
     )
 
