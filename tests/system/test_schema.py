@@ -47,6 +47,7 @@ def known(http: httpx.Client, stored: Any) -> dict[str, list[Any]]:
     return {
         "topologies": topologies,
         "history": [1],
+        "hosts": names("/hosts"),
         "operations": [again["id"]],
         "migrations": ["8c0d419f"],  # of no migration: see NOT_ALONE
         "acls": acls,

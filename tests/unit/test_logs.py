@@ -81,6 +81,14 @@ OF_NOTHING = {
     "set the MTU of device %s to %d",
     "cannot set the MTU of device %s to %d: %s",
     "%s: the reconcile loop no longer hangs",
+    "host %s keeps its VMs, because it does not count as dead: %s",
+    "this host cannot boot without the intent database: %s",
+    "the intent database has replied, and its topologies replace the saved topologies",
+    "restored the saved topologies: %s",
+    "host %s did not list its VMs: %s",
+    "created the WireGuard key %s",
+    "the file %s is damaged, and will be restored from the database",
+    "cannot set up the encrypted tunnels: %s",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

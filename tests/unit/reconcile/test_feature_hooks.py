@@ -6,8 +6,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from vswitchctl.feature import FEATURES_PACKAGE
+from vswitchctl.features.recovery.service import Recovery
 from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
 from vswitchctl.reconcile.feature_hooks import RuntimeContext, create_feature_workers
+from vswitchctl.settings import Settings
 from vswitchctl.worker import Worker
 
 
@@ -21,7 +23,7 @@ def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_pat
     subscribers = []
     context = RuntimeContext(
         loop=SimpleNamespace(host="hv1"),
-        store=SimpleNamespace(read=dict),
+        store=SimpleNamespace(read=dict, watch_unsaved=print),
         peers=None,
         appctl=None,
         state_dir=tmp_path,
@@ -29,6 +31,9 @@ def test_the_hooks_create_every_worker_and_an_announcer_for_every_source(tmp_pat
         subscribe=subscribers.append,
     )
     created = [type(worker) for worker in create_feature_workers(context)]
+    # The recovery workers share their observations with the API, so the API's service creates them.
+    recovery = Recovery(Settings(state_dir=tmp_path), context.store, context.loop, context.peers)
+    created += map(type, recovery.create_workers(context))
     assert set(created) >= feature_subclasses(Worker) > set()
     assert created.count(Announcer) == len(feature_subclasses(AnnouncementSource)) > 0
     assert subscribers

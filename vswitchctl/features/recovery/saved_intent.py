@@ -103,7 +103,7 @@ class SavedIntent(Worker):
         if not self._store.restore(self._file):
             return RETRY_INTERVAL
         self._state = SavedState(saved_at)
-        LOG.warning("%s", describe_restored(self._loop.host, saved_at))
+        LOG.warning("restored the saved topologies: %s", describe_restored(self._loop.host, saved_at))
         return None
 
 
