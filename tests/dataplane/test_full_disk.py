@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemon.stack import until
 from tests.support.database.clients import Client, lans
 from tests.support.database.cluster_hosts import Host, hosts, unite
 from tests.support.switch.instances import run
@@ -73,14 +74,19 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
             for number in range(200):
                 client.write(lans("l", f"padding{number}"), {})
                 time.sleep(0.05)  # The follower writes its log after the leader has replied.
-                if 300 < -third.file.stat().st_size % mmap.PAGESIZE < 1500:
+                if 300 < -third.file.stat().st_size % mmap.PAGESIZE < 900:  # An entry has about 1,000 bytes.
                     return
             pytest.fail("the Raft log never had the required size")
+
+        def damage_the_log() -> None:
+            """Wait for the follower, because the leader and the other member are a majority without it."""
+            write(4)
+            until(lambda: "would fail at its next start" in said(third), "the follower has lost an entry")
 
         assert said(third) == ""
         leave_room_for_a_small_record()
         with full(third.settings.state_dir):
-            write(4)
+            damage_the_log()
             assert "would fail at its next start" in said(third) and "vswitchctl db compact" in said(third)
             with pytest.raises(UserError, match="No space left"):
                 third.upkeep.compact()
@@ -95,7 +101,7 @@ def test_a_member_whose_disk_was_full_is_named_and_comes_back(three: list[Host])
 
         leave_room_for_a_small_record()
         with full(third.settings.state_dir):
-            write(4)
+            damage_the_log()
             third.kill()
         member = rf"vswitchctl db join --replace {third.place} .*{first.place}"
         for command in (third.embedded.up_intent, third.db.status, third.db.leave):
