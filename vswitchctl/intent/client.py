@@ -116,6 +116,11 @@ class IntentClient:
         replica = self._connection.idl
         return not (self.connected or (replica.half and replica.is_connected()))
 
+    @property
+    def is_downloading(self) -> bool:
+        """Return whether a server has accepted this client, and still has to send requested rows."""
+        return bool(self._connection.idl.is_downloading)
+
     def cluster_record(self) -> str:
         """Return the record of the cluster's members and CAs as JSON, or '' if there is no such record."""
         with self._connection.lock:

@@ -52,6 +52,13 @@ PROBE_INTERVAL_MS = int(scaled(1000))
 The client probes a silent server after one interval, and disconnects after a second interval.
 """
 
+LONG_PROBE_INTERVAL_MS = 5 * PROBE_INTERVAL_MS
+"""The inactivity probe interval if there is no other server, or while the client downloads rows.
+
+A server is silent while it encodes a large topology for many hosts. If the hosts disconnected during that
+time, they would request the same rows again and overload the next server.
+"""
+
 ENTITIES_PER_SECOND = 300
 """The write speed that is assumed when calculating the timeout of a transaction.
 
@@ -80,8 +87,6 @@ class IntentIdl(ReplicaIdl):
     def __init__(self, remote: str, identity: Identity, only: str = "") -> None:
         schema = idlutils.create_schema_helper(json.loads(schema_path().read_text(encoding="utf-8")))
         super().__init__(remote, schema, identity, MAX_BACKOFF_MS)
-        if self._session.get_num_of_remotes() > 1:
-            self._session.reconnect.set_probe_interval(PROBE_INTERVAL_MS)
         self.remote = remote
         self.locate_servers: Callable[[], str] | None = None
         self.without_majority = False
@@ -147,14 +152,24 @@ class IntentIdl(ReplicaIdl):
             self.without_majority |= any(
                 row.name == DATABASE and row.model == idl.CLUSTERED and not row.connected for row in rows
             )
+        self._session.reconnect.set_probe_interval(self._choose_probe_interval())
         return changed
+
+    def _choose_probe_interval(self) -> int:
+        """Return the inactivity probe interval in milliseconds, or 0 if the connection needs no probes."""
+        if self._session.get_num_of_remotes() == 1:
+            return 0 if self.remote.startswith(UNIX) else LONG_PROBE_INTERVAL_MS
+        return LONG_PROBE_INTERVAL_MS if self.is_downloading else PROBE_INTERVAL_MS
+
+    @property
+    def is_downloading(self) -> bool:
+        """Return whether a server has accepted this client, and still has to send requested rows."""
+        return self.is_connected() and self.state >= self.IDL_S_DATA_MONITOR_REQUESTED and not self.in_step
 
     def _follow_servers(self) -> None:
         """Switch to the current database servers after the members of the cluster have changed."""
         if self.locate_servers is not None and (remote := self.locate_servers()) != self.remote:
             self.remote = remote
-            interval = PROBE_INTERVAL_MS if "," in remote else 5 * PROBE_INTERVAL_MS
-            self._session.reconnect.set_probe_interval(0 if remote.startswith(UNIX) else interval)
             self._session.replace_remotes(remote.split(","))
 
     def _follow_cluster(self) -> None:

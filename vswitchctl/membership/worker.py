@@ -72,7 +72,10 @@ class MembershipWorker(Worker):
             self._server.close()
 
     def _watch(self) -> float:
-        observed = self._database.cluster_record(), self._database.connected
+        # All hosts download a new topology at the same time. If a download counted as a lost connection, the
+        # hosts would all contact the members when the members are busiest.
+        is_connected = self._database.connected or (self._observed[1] and self._database.is_downloading)
+        observed = self._database.cluster_record(), is_connected
         is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due
         if observed != self._observed or is_renewal_due:
             self._observed, self._is_synced = observed, False

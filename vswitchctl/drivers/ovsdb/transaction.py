@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import queue
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from math import inf
 from typing import Any, Final
 
 from ovs.db import idl
@@ -32,6 +35,9 @@ Retrying makes progress, because one of the competing clients succeeds each time
 
 GRACE_TIMEOUT: Final = scaled(1.0)
 """After a transaction times out, the caller waits this many more seconds for a detailed error."""
+
+MAX_TIMEOUT_FACTOR: Final = 3
+"""A transaction lasts at most this many times its timeout, even if the client itself causes the delay."""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
@@ -70,6 +76,9 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
 
     The base class from ovsdbapp holds the database lock until the server replies. With that class, a hung
     server would block all readers forever.
+
+    The timeout does not run while the client builds the transaction or processes data from the server. The
+    server sends all changed rows before its reply, and a busy host can take many seconds to process them.
     """
 
     ovsdb_connection: Client
@@ -83,15 +92,42 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
         client = self.ovsdb_connection
         if not client.is_running:
             raise client.unreachable()
-        self._deadline = time.monotonic() + self.timeout
+        self._started, self._busy_seconds = time.monotonic(), 0.0
+        self._busy_since: float | None = None
         try:
             client.queue_txn(self)
-            results: list[Any] | Exception = self.results.get(timeout=self.timeout + GRACE_TIMEOUT)
+            results = self._await_results()
         except (TimeoutException, queue.Empty) as error:
             raise client.unreachable(MAYBE_STORED, self.timeout) from error
         if isinstance(results, Exception):
             raise results
         return results
+
+    def _await_results(self) -> list[Any] | Exception:
+        """Return the results from the connection's thread. Raises queue.Empty on a timeout."""
+        while True:
+            try:
+                remaining = self._deadline + GRACE_TIMEOUT - time.monotonic()
+                results: list[Any] | Exception = self.results.get(timeout=max(0.0, remaining))
+                return results
+            except queue.Empty:
+                if time.monotonic() >= self._deadline + GRACE_TIMEOUT:
+                    raise
+
+    @property
+    def _deadline(self) -> float:
+        busy_since = self._busy_since
+        busy_seconds = self._busy_seconds + (0.0 if busy_since is None else time.monotonic() - busy_since)
+        return self._started + float(min(self.timeout + busy_seconds, MAX_TIMEOUT_FACTOR * self.timeout))
+
+    @contextmanager
+    def _timeout_paused(self) -> Iterator[None]:
+        self._busy_since = busy_since = time.monotonic()
+        try:
+            yield
+        finally:
+            self._busy_seconds += time.monotonic() - busy_since
+            self._busy_since = None
 
     def do_commit(self) -> list[Any]:
         """Send the transaction, and retry it if it conflicts with another client's change.
@@ -128,7 +164,7 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
     def _attempt(self) -> idl.Transaction:
         """Make one attempt at the transaction: build it, send it to the server, and wait for the reply."""
         replica = self.ovsdb_connection.idl
-        with self.ovsdb_connection.lock:
+        with self._timeout_paused(), self.ovsdb_connection.lock:
             txn = idl.Transaction(replica)
             try:
                 for command in self.commands:
@@ -145,11 +181,11 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             # Check for the reply again before switching servers, because a busy client may read it late.
             if time.monotonic() >= next_server_time and txn.commit() == txn.INCOMPLETE:
                 replica.try_next_server()
-                next_server_time = self._deadline
+                next_server_time = inf
         return txn
 
     def _wait_for_server(
-        self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = float("inf")
+        self, consequence: str = "", refusal: VswitchctlError | None = None, until: float = inf
     ) -> None:
         """Wait for data from the database server, and process it. Raises Unreachable on a timeout.
 
@@ -163,4 +199,5 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
                 raise refusal
             raise client.unreachable(consequence, self.timeout)
         client.block(min(self._deadline, until))
-        client.pump()
+        with self._timeout_paused():
+            client.pump()

@@ -32,6 +32,12 @@ LISTENER: Final = "db:Listener,Root,remotes"
 A database is needed because the clients' RBAC role cannot be set on the command line (ovsdb-server(1)).
 """
 
+PROBE_INTERVAL_MS: Final = 60_000
+"""The OVSDB relay probes a host that has been silent for this long (`inactivity_probe` in ovsdb-server(1)).
+
+With the default of 5 seconds, the relay would disconnect a host that is busy decoding a large topology.
+"""
+
 _SCHEMA: Final[dict[str, Any]] = {
     "name": "Listener",
     "version": "1.0.0",
@@ -40,7 +46,13 @@ _SCHEMA: Final[dict[str, Any]] = {
             "columns": {"remotes": {"type": {"key": {"type": "uuid", "refTable": "Remote"}}}},
             "isRoot": True,
         },
-        "Remote": {"columns": {"target": {"type": "string"}, "role": {"type": "string"}}},
+        "Remote": {
+            "columns": {
+                "target": {"type": "string"},
+                "role": {"type": "string"},
+                "inactivity_probe": {"type": "integer"},
+            }
+        },
         # An empty RBAC_Role table makes the Listener database read-only for clients.
         # With write access to the Listener database, a client could change its own RBAC role.
         "RBAC_Role": {"columns": {"name": {"type": "string"}}, "isRoot": True},
@@ -73,7 +85,7 @@ def write_listener(path: Path, target: str) -> None:
     root, remote = "00000000-0000-4000-8000-000000000001", "00000000-0000-4000-8000-000000000002"
     rows: Rows = {
         "Root": {root: {"remotes": ["uuid", remote]}},
-        "Remote": {remote: {"target": target, "role": HOST_ROLE}},
+        "Remote": {remote: {"target": target, "role": HOST_ROLE, "inactivity_probe": PROBE_INTERVAL_MS}},
     }
     write_file(path, _SCHEMA, rows, "the address on which ovsdb-server listens for other hosts")
 
