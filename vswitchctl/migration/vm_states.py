@@ -6,11 +6,10 @@ This code runs during live migrations, so it must be fast.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from typing import TypeVar
 
-from vswitchctl.compiler.cache import Items
-from vswitchctl.memo import Latest
+from vswitchctl.memo import Latest, same
 from vswitchctl.migration.state_machine import Guest, GuestState
 from vswitchctl.model.document.placement import layout_parts, placement
 from vswitchctl.model.state.domains import Domain, ObservedDomains
@@ -28,16 +27,34 @@ _Key = tuple[str, str]
 _DeclaredVm = tuple[str, Vm, str, str]
 """A VM as defined in the topology file: (node name, settings, host, bridge)."""
 
+_LocalStatus = tuple[GuestState, frozenset[str]]
+"""The state of a libvirt domain on this host, and the MAC addresses of its NICs that have a port."""
+
+
+class _DeclaredVms:
+    """The VMs of a topology, indexed by node name and by libvirt domain."""
+
+    def __init__(self, topology: Topology) -> None:
+        hosts, switches = placement(topology), find_declared_switches(topology)
+        self.by_node: dict[str, _DeclaredVm] = {}
+        self.by_domain = defaultdict[str, list[str]](list)
+        for name, node in topology.nodes.items():
+            if type(node) is Vm and node.interfaces:
+                self.by_node[name] = name, node, hosts.get(name, ""), switches.get(name, "")
+                self.by_domain[node.domain].append(name)
+
 
 class VmStateReader:
     """Determines which VMs are running on, arriving at or leaving a host. It is not thread-safe."""
 
     def __init__(self, host: str) -> None:
         self._host = host
-        self._declared: dict[str, Latest[list[_DeclaredVm]]] = {}
-        self._items = Items()
+        self._declared: dict[str, Latest[_DeclaredVms]] = {}
+        self._last_layouts: Mapping[str, tuple[object, ...]] = {}
+        self._last_statuses: Mapping[str, _LocalStatus] = {}
         self._vifs = Latest(_ports_by_nic)
-        self._listed: Set[_Key] = frozenset()
+        self._tracked: Set[_Key] = frozenset()
+        """The VMs that are always listed, because they have taken part in a migration or may do so."""
 
     def guests(
         self,
@@ -51,43 +68,88 @@ class VmStateReader:
     ) -> list[Guest]:
         """Return the migration state of each VM that is on this host, is arriving, or has left.
 
+        A VM that has never left this host is listed in the first call, and later only if the VM may have
+        changed. The other VMs of a host therefore do not delay a migration.
+
         - `documents` contains the topologies as their files declare them.
         - `desired` contains the switch ports that this host should have.
         - `ports` contains the switch ports that exist.
         - `coming` contains the VMs with an unfinished migration to this host.
         """
         self._declared = {
-            name: self._declared.get(name) or Latest(_declared, layout_parts)
+            name: self._declared.get(name) or Latest(_DeclaredVms, layout_parts)
             for name, topology in documents.items()
             if self._host in topology.hosts
         }
         if not self._declared:
+            self._last_layouts = {}
             return []
-        domains = {name: domain for domain in observed.domains for name in (domain.name, domain.uuid)}
-        vifs, moves_of, arrivals_of = self._vifs(desired), _group_by_vm(moves), _group_by_vm(arrivals)
-        relevant = {
-            *self._listed,
+        statuses = self._read_statuses(observed, desired, ports)
+        missing_status = _state(None, observed.silent), frozenset[str]()
+        moves_of, arrivals_of = _group_by_vm(moves), _group_by_vm(arrivals)
+        tracked = {
+            *self._tracked,
             *coming,
             *((move.topology, move.node) for move in moves if self._host in (move.host, move.to)),
             *((arrival.topology, arrival.node) for arrival in arrivals if arrival.host == self._host),
         }
-        items = self._items = Items(self._items.entries)
-        plugged_macs = defaultdict[str, set[str]](set)
-        for (domain, mac), port in vifs.items():
+        candidates = self._find_changed_vms(documents, statuses).union(tracked, moves_of, arrivals_of)
+        guests = []
+        for key, (node, vm, home, base) in self._look_up(documents, candidates):
+            if home == self._host or vm.domain in statuses or key in tracked:
+                state, plugged_macs = statuses.get(vm.domain, missing_status)
+                reports = moves_of.get(key, ()), arrivals_of.get(key, ())
+                has_ports = plugged_macs.issuperset(vm.nics)
+                guests.append(Guest(key[0], node, home, base, state, has_ports, *reports, vm.domain))
+        self._tracked = {
+            key
+            for guest in guests
+            if (key := (guest.topology, guest.node)) in tracked or self._may_migrate(guest)
+        }
+        return guests
+
+    def _may_migrate(self, guest: Guest) -> bool:
+        is_switching_over = guest.state in (GuestState.COMING, GuestState.LEAVING)
+        return is_switching_over or guest.home != self._host or bool(guest.moves or guest.arrivals)
+
+    def _read_statuses(
+        self, observed: ObservedDomains, desired: Mapping[PortKey, OvsPortSpec], ports: Collection[PortKey]
+    ) -> dict[str, _LocalStatus]:
+        """Return the status of each domain that exists or has a port on this host, by name and by UUID."""
+        domains = {name: domain for domain in observed.domains for name in (domain.name, domain.uuid)}
+        plugged_macs = defaultdict[str, frozenset[str]](frozenset)
+        for (domain, mac), port in self._vifs(desired).items():
             if port in ports:
-                plugged_macs[domain].add(mac)
-        vms = [
-            items.get(
-                (name, node), _build_guest, name, (node, vm, home, base),
-                _state(domains.get(vm.domain), observed.silent), plugged_macs[vm.domain],
-                moves_of.get((name, node), ()), arrivals_of.get((name, node), ()),
-            )
-            for name, declared in self._declared.items()
-            for node, vm, home, base in declared(documents[name])
-            if home == self._host or vm.domain in domains or (name, node) in relevant
-        ]  # fmt: skip
-        self._listed = {(guest.topology, guest.node) for guest in vms}
-        return vms
+                plugged_macs[domain] |= {mac}
+        return {
+            name: (_state(domains.get(name), observed.silent), plugged_macs[name])
+            for name in domains.keys() | plugged_macs.keys()
+        }
+
+    def _find_changed_vms(
+        self, documents: Mapping[str, Topology], statuses: Mapping[str, _LocalStatus]
+    ) -> set[_Key]:
+        """Return the VMs whose status or definition may have changed since the previous call."""
+        changed_domains = {name for name, _ in statuses.items() ^ self._last_statuses.items()}
+        layouts, keys = {name: layout_parts(documents[name]) for name in self._declared}, set[_Key]()
+        for name, declared in self._declared.items():
+            if name not in self._last_layouts:
+                keys.update((name, node) for node in declared(documents[name]).by_node)
+                continue
+            is_edited = not same(layouts[name], self._last_layouts[name])
+            for domain in changed_domains.union(statuses if is_edited else ()):
+                keys.update((name, node) for node in declared(documents[name]).by_domain.get(domain, ()))
+        self._last_layouts, self._last_statuses = layouts, statuses
+        return keys
+
+    def _look_up(
+        self, documents: Mapping[str, Topology], keys: Iterable[_Key]
+    ) -> Iterator[tuple[_Key, _DeclaredVm]]:
+        """Yield the definitions of the given VMs. Skip the keys of namespaces and of deleted VMs."""
+        for name, node in sorted(keys):
+            is_known = name in self._declared and name in documents
+            if is_known and (vm := self._declared[name](documents[name]).by_node.get(node)):
+                yield (name, node), vm
 
     def migrating(
         self, documents: Mapping[str, Topology], moves: Collection[Move], arrivals: Collection[Arrival]
@@ -100,34 +162,9 @@ class VmStateReader:
             return []
         moves_of, arrivals_of = _group_by_vm(moves), _group_by_vm(arrivals)
         return [
-            Guest(name, node, home, base, GuestState.LEAVING, True, moves_of.get(key, ()), arrivals_of[key])
-            for name, declared in self._declared.items()
-            if name in documents
-            for node, _, home, base in declared(documents[name])
-            if (key := (name, node)) in arrivals_of
+            Guest(*key, home, base, GuestState.LEAVING, True, moves_of.get(key, ()), arrivals_of[key])
+            for key, (_, _, home, base) in self._look_up(documents, arrivals_of)
         ]
-
-
-def _declared(topology: Topology) -> list[_DeclaredVm]:
-    hosts, switches = placement(topology), find_declared_switches(topology)
-    return [
-        (name, node, hosts.get(name, ""), switches.get(name, ""))
-        for name, node in topology.nodes.items()
-        if type(node) is Vm and node.interfaces
-    ]
-
-
-def _build_guest(
-    topology: str,
-    declared: _DeclaredVm,
-    state: GuestState,
-    plugged_macs: Set[str],
-    moves: tuple[Move, ...],
-    arrivals: tuple[Arrival, ...],
-) -> Guest:
-    name, vm, home, base = declared
-    has_ports = all(mac in plugged_macs for mac in vm.nics)
-    return Guest(topology, name, home, base, state, has_ports, moves, arrivals, vm.domain)
 
 
 def _ports_by_nic(ports: Mapping[PortKey, OvsPortSpec]) -> Mapping[tuple[str, str], PortKey]:

@@ -97,7 +97,26 @@ def test_a_host_lists_the_vms_that_it_has_or_had_a_part_in() -> None:
         "vm5",
     }
     guests = machines.guests(documents, copy, {}, (), moves, arrivals, {("t", "vm4")})
-    assert [one.node for one in guests if one.at == "hv0"] == ["vm0", "vm1", "vm5"]
+    assert [one.node for one in guests if one.at == "hv0"] == ["vm1"]
     later = machines.guests(documents, ObservedDomains(), {}, (), (), (), set())
     for listed in (guests, later):
-        assert [one.node for one in listed] == [f"vm{number}" for number in range(6)]
+        assert [one.node for one in listed] == [f"vm{number}" for number in range(1, 5)]
+
+
+def test_a_vm_that_never_migrated_is_listed_only_after_a_change() -> None:
+    reader, documents = VmStateReader("hv0"), {"t": stored("overlay", 2 * HOSTS).topology}
+    first, second = (Domain("qemu:///system", name, f"u-{name}", "running", True) for name in ("vm0", "vm5"))
+
+    def listed(*domains, arrivals=()):
+        guests = reader.guests(documents, ObservedDomains(domains), {}, (), (), arrivals, set())
+        return {guest.node: guest.state.name for guest in guests}
+
+    assert listed(first) == {"vm0": "RUNNING", "vm5": "ABSENT"}
+    assert listed(first) == {}
+    assert listed(first, second) == {"vm5": "RUNNING"}
+    assert listed(second) == {"vm0": "ABSENT"}
+    documents["t"] = stored("overlay", 2 * HOSTS + 1).topology
+    assert listed(second) == {"vm5": "RUNNING"}
+    assert listed(second) == {}
+    assert listed(second, arrivals=[Arrival("hv1", "t", "vm5", True)]) == {"vm5": "RUNNING"}
+    assert listed(second) == {"vm5": "RUNNING"}

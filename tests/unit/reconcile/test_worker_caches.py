@@ -24,7 +24,7 @@ from vswitchctl.features.routing.moved_addresses import holders
 from vswitchctl.memo import Latest
 from vswitchctl.migration.vm_states import VmStateReader
 from vswitchctl.model.state.domains import ObservedDomains
-from vswitchctl.model.state.intent import Stored, entities_at
+from vswitchctl.model.state.intent import Stored, entities_at, nodes_at
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.topology import Link, Namespace
 from vswitchctl.reconcile.loop import is_switch_over
@@ -49,7 +49,8 @@ class Workers:
         topology, snapshot = stored.topology, HealthSnapshot(self.host, {"site": stored}, LAST_PASS)
         self.items, self.entries = Items(self.items.entries), LanEntries(stored, self.entries)
         ((_, layout),) = self.layouts.of(snapshot)
-        vms = self.vms.guests({"site": topology}, ObservedDomains(), {}, (), (), (), set())
+        local_nodes = {("site", node) for node in nodes_at(stored, self.host)}
+        vms = self.vms.guests({"site": topology}, ObservedDomains(), {}, (), (), (), local_nodes)
         return (
             holders(topology, self.items),
             self.entries.found,
