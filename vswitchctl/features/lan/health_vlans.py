@@ -112,33 +112,24 @@ class VlanObserver:
         silent = [path for path in paths if path.key not in results]
         if not silent:
             return results
-        if all(path.key in self._has_replied for path in silent):
-            # These paths have worked before, so the replies are probably late because a host is busy.
-            # Probe again before querying the remote daemons, because the queries would add to the load.
-            results |= probe(silent, SECOND_TIMEOUT)
-            return self._without_downgraded_peers(silent, results)
-        peers = self._readiness.ask({path.peer.host for path in silent})
-        silent = [path for path in silent if not peers[path.peer.host].is_older]
-        expected = {
-            path.key
+        # If a path has worked before, the reply is probably late because the remote host is busy.
+        # Do not query the daemon of that host, because the query would add to the load.
+        peers = self._readiness.ask({path.peer.host for path in silent if path.key not in self._has_replied})
+        older_hosts = {host for host, peer in peers.items() if peer.is_older}
+        silent = [path for path in silent if path.peer.host not in older_hosts]
+        retries = probe(silent, SECOND_TIMEOUT)
+        failed = [
+            path
             for path in silent
-            if path.key in self._has_replied
-            or peers[path.peer.host].has_applied(snapshot.intent[path.uplink.topology])
-        }
-        second_results = probe(silent, SECOND_TIMEOUT).items()
-        return results | {key: replied for key, replied in second_results if replied or key in expected}
-
-    def _without_downgraded_peers(
-        self, paths: Sequence[VlanPath], results: Mapping[PathKey, bool]
-    ) -> dict[PathKey, bool]:
-        """Ignore the failed probes to hosts that were downgraded to a release without VLAN probes."""
-        failed = {path.key: path.peer.host for path in paths if results.get(path.key) is False}
-        peers = self._readiness.ask(set(failed.values()))
-        return {
-            key: works
-            for key, works in results.items()
-            if key not in failed or not peers[failed[key]].is_older
-        }
+            if retries.get(path.key) is False
+            and (
+                path.key in self._has_replied
+                or peers[path.peer.host].has_applied(snapshot.intent[path.uplink.topology])
+            )
+        ]
+        downgraded_hosts = self._readiness.find_older({path.peer.host for path in failed} - peers.keys())
+        results |= {key: True for key, replied in retries.items() if replied}
+        return results | {path.key: False for path in failed if path.peer.host not in downgraded_hosts}
 
 
 def _has_flows(snapshot: HealthSnapshot, uplink: UplinkPlace) -> bool:

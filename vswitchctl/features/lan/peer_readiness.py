@@ -1,19 +1,21 @@
 """Ask other hosts whether they support VLAN probes and have applied the topology.
 
-A host's version number is not enough to tell, so this module queries the host's API.
+The version number of an old host does not show whether the host supports probes, so its API is queried.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
 from vswitchctl.cluster.api_errors import Reply
 from vswitchctl.cluster.peers import Peers
 from vswitchctl.diagnostics.tracing.hosts import API
-from vswitchctl.errors import NotFound, VswitchctlError
+from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
+from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.common import Status
@@ -21,6 +23,9 @@ from vswitchctl.model.views.inventory import PartView
 from vswitchctl.time_scale import scaled
 
 READINESS_TIMEOUT: Final = scaled(0.8)
+
+KNOWN_RELEASE: Final = (0, 3, 0)
+"""Every daemon of this release or a later release replies to VLAN probes."""
 
 _HEALTH: Final = PeerRequest(f"{API}/health", (("kind", "uplink"),), seconds=READINESS_TIMEOUT)
 _PARTS: Final = PeerRequest(f"{API}/topologies:parts", seconds=READINESS_TIMEOUT)
@@ -51,6 +56,17 @@ class PeerReadiness:
 
     def __init__(self, peers: Peers | None) -> None:
         self._peers = peers
+
+    def find_older(self, hosts: Collection[str]) -> set[str]:
+        """Return the hosts whose release does not support VLAN probes."""
+        uncertain = set(hosts)
+        if self._peers is not None and uncertain:
+            with suppress(Unreachable):
+                registered = self._peers.registered().values()
+                uncertain -= {
+                    host.name for host in registered if parse_version(host.version) >= KNOWN_RELEASE
+                }
+        return {host for host, state in self.ask(uncertain).items() if state.is_older}
 
     def ask(self, hosts: Collection[str]) -> dict[str, PeerState]:
         """Return each host's readiness for VLAN probes. A host that times out counts as not ready."""
