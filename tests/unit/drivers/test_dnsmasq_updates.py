@@ -17,13 +17,15 @@ def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.M
     driver, updated = ServiceDriver(tmp_path), list[str]()
     monkeypatch.setattr(ServiceDriver, "_keeper_runs", True)
     pids = {"web": 100, "db": 101}
-    monkeypatch.setattr(Instance, "pid", property(lambda instance: pids.get(instance.namespace)))
-    monkeypatch.setattr(driver, "_wake_keeper", lambda: None)
+    monkeypatch.setattr(Instance, "has_process", property(lambda instance: instance.namespace in pids))
+    wakes = list[None]()
+    monkeypatch.setattr(driver, "_wake_keeper", lambda: wakes.append(None))
     monkeypatch.setattr(driver, "_protect_and_update", lambda namespace, _: updated.append(namespace))
 
     def bring(moved: bool = False, **names: str) -> list[str]:
         services: Any = {
-            key: SimpleNamespace(owner=Owner("t", key), names=text) for key, text in names.items()
+            key: SimpleNamespace(owner=Owner("t", key), names=text, settings="", resolvers=())
+            for key, text in names.items()
         }
         updated.clear()
         assert driver.bring(services, moved=moved) == {}
@@ -31,11 +33,13 @@ def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.M
 
     assert bring(web="a", db="a") == ["web", "db"]
     assert bring(web="a", db="b") == ["db"]
+    assert len(wakes) == 1
     assert bring(web="a", db="b", moved=True) == ["web", "db"]
     driver.retire({"db"})
     assert bring(web="a", db="b") == ["web"]
     del pids["db"]
     assert bring(web="b", db="b") == ["web", "db"]
+    assert len(wakes) == 4
     pids["db"] = 102
     monkeypatch.setattr(ServiceDriver, "_keeper_runs", False)
     assert bring(web="a", db="b") == ["web", "db"]

@@ -88,7 +88,7 @@ class ServiceDriver:
         outdated = {
             namespace: spec
             for namespace, spec in services.items()
-            if current.get(namespace) != spec or Instance(self._directory / namespace).pid is None
+            if current.get(namespace) != spec or not Instance(self._directory / namespace).has_process
         }
         with lock_directory(self._directory):
             for namespace, spec in outdated.items():
@@ -99,7 +99,10 @@ class ServiceDriver:
                     failures[spec.owner] = str(error)
             self._log_recoveries({spec.owner for spec in outdated.values()} - failures.keys())
             # Hold the lock, to avoid killing an old supervisor process while it starts dnsmasq.
-            self._wake_keeper()
+            if failures or not all(
+                _differ_in_clients(current.get(name), outdated[name]) for name in outdated
+            ):
+                self._wake_keeper()
         self._running = {} if failures else services
         return failures
 
@@ -168,6 +171,11 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
         signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
     (directory / KEEPER_PIDFILE).write_text(f"{process.pid}\n")
     return process
+
+
+def _differ_in_clients(old: ServiceSpec | None, new: ServiceSpec) -> bool:
+    """Check whether only the DHCP clients and their names have changed, which does not affect the keeper."""
+    return old is not None and old != new and (old.settings, old.resolvers) == (new.settings, new.resolvers)
 
 
 def _update_instance(instance: Instance, spec: ServiceSpec) -> None:

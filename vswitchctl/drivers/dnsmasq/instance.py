@@ -102,6 +102,11 @@ class Instance:
         return pid if pid is not None and runs_in(pid, self.namespace) else None
 
     @property
+    def has_process(self) -> bool:
+        """Return whether dnsmasq runs. Unlike `pid`, this property does not enter the network namespace."""
+        return read_pid(self.pidfile, PROGRAM) is not None
+
+    @property
     def problem(self) -> str:
         """Return why dnsmasq cannot serve its network, or '' if its process runs."""
         pid = self.pid
