@@ -19,7 +19,6 @@ from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.topology_validation import known
 from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.errors import InvalidTopology
-from vswitchctl.memo import same
 from vswitchctl.model.topology import Topology
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.document import Finding
@@ -85,26 +84,7 @@ class DocumentParser:
 
 def _reuse_stored_objects(topology: Topology, stored: TopologyLookup) -> Topology:
     stored_topology = stored(topology.name)
-    if stored_topology is None:
-        return topology
-    reused = reuse_unchanged_objects(topology, stored_topology)
-    # If no object was replaced, return `topology` itself instead of the copy.
-    # The `apply` command can then reuse the results that `plan` cached for that object.
-    is_shared = reused is not stored_topology and all(
-        section is getattr(topology, name)
-        or (
-            section is not getattr(stored_topology, name)
-            and _has_same_entries(section, getattr(topology, name))
-        )
-        for name, section in vars(reused).items()
-    )
-    return topology if is_shared else reused
-
-
-def _has_same_entries(section: Any, other: Any) -> bool:
-    if isinstance(section, dict):
-        return same(tuple(section.values()), tuple(other.values()))
-    return same(section, other)
+    return topology if stored_topology is None else reuse_unchanged_objects(topology, stored_topology)
 
 
 class FileParser:

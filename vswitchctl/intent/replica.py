@@ -5,9 +5,11 @@ Callers must hold the connection's lock for every read except `Replica.known`.
 
 from __future__ import annotations
 
+from bisect import insort
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
+from operator import attrgetter
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar, cast
 from uuid import UUID
@@ -29,6 +31,9 @@ from vswitchctl.model.state.members import Member, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.members import MemberNodes
+
+MAX_INSERTED_ROWS = 100
+"""If more rows than this are added to a cached list, the whole list is sorted again."""
 
 ChangedRows = Mapping[UUID, set[str] | None]
 """Maps the UUID of each changed row to its changed columns, or to None if the row was added or deleted."""
@@ -379,9 +384,11 @@ class _RowRefresher:
         )
 
     def _reload_child_list(
-        self, part: Part, column: str, table: Table, uuids: Iterable[UUID], keys: set[Key]
+        self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
     ) -> dict[Key, Part]:
         """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
+        if not keys and (edited := self._edit_child_list(part, column, table, uuids)) is not None:
+            return edited
         # Use integers as keys, because looking up a UUID object takes ten times as long.
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
         children = []
@@ -399,9 +406,38 @@ class _RowRefresher:
                 child = self.part(child) if key in keys else child
             children.append(child)
         for _, removed in cached.values():
-            for descendant in removed.walk():
-                self.places.pop(cast(UUID, descendant.row), None)
+            self._forget(removed)
         return self._index_children(part, column, in_order(table, children))
+
+    def _edit_child_list(
+        self, part: Part, column: str, table: Table, uuids: Collection[UUID]
+    ) -> dict[Key, Part] | None:
+        """Insert and delete a few rows in a cached list, without reading the columns of the other rows.
+
+        Return None if the whole list must be indexed again, for example because two rows share a name.
+        """
+        former, rows = part.parts[column], self.tables[table.name].rows
+        if not (former and table.identity):
+            return None
+        cached = dict(zip(map(attrgetter("row.int"), former.values()), former, strict=True))
+        new_rows = [rows.get(uuid) for uuid in uuids if cached.pop(uuid.int, None) is None]
+        if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows):
+            return None
+        added, removed = in_order(table, [read_part(table, row) for row in new_rows]), cached.values()
+        if any(key in former for key in added) or any((name, 1) in former for name, _ in removed):
+            return None
+        children = former | self._index_children(part, column, added)
+        for key in removed:
+            self._forget(children.pop(key))
+        order = list(children)[: len(children) - len(added)]
+        for key, child in added.items():
+            _index_descendants(child, self.places)
+            insort(order, key, key=lambda key: (children[key].columns[table.order], children[key].row))
+        return children if order == list(children) else {key: children[key] for key in order}
+
+    def _forget(self, removed: Part) -> None:
+        for descendant in removed.walk():
+            self.places.pop(cast(UUID, descendant.row), None)
 
     def _index_children(self, part: Part, column: str, children: dict[Key, Part]) -> dict[Key, Part]:
         former = part.parts[column]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
 
+from vswitchctl.drivers.ovsidl import read_columns
 from vswitchctl.errors import Forbidden
 from vswitchctl.intent.client import IntentClient
 from vswitchctl.intent.member_rows import MembersCommand, write_members
@@ -234,8 +235,9 @@ class ReportStore(IntentClient):
             self._connection.updated.wait_for(lambda: self._reports(topology) != seen, timeout)
 
     def _reports(self, topology: str) -> Mapping[str, Report]:
-        rows = self._replica.tables[APPLIED].rows.values()
-        return {r.host: Report(r.generation, r.status, r.reason) for r in rows if r.topology == topology}
+        columns = "topology", "host", "generation", "status", "reason"
+        rows = (read_columns(row, columns).values() for row in self._replica.tables[APPLIED].rows.values())
+        return {host: Report(*report) for name, host, *report in rows if name == topology}
 
     def register(self) -> None:
         """Register this host and its address, unless the registration is already up to date.

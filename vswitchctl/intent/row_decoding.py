@@ -15,6 +15,7 @@ from vswitchctl.intent.extra_keys import merge_extra_keys
 from vswitchctl.intent.line_shifts import LineShifts, valid_shifts_text
 from vswitchctl.intent.port_group_dhcp import unpack_group_settings
 from vswitchctl.intent.rows import ACLS, NETWORKS, RULES, Key, Part, held_attributes, meters_of, zones_of
+from vswitchctl.intent.shifted_sources import ShiftedSources
 from vswitchctl.intent.tables import (
     EXTRA_KEYS,
     NETWORK,
@@ -171,18 +172,11 @@ def sources_of(root: Part) -> Mapping[str, str]:
     if not text:
         return stored
     shifts = root.work_out("line shifts", LineShifts.decode, text)
-    return ChainMap(
-        *(
-            root.work_out(f"shifted sources {index}", _shift_sources, sources, shifts)
-            for index, sources in enumerate(stored.maps)
-        )
+    layers = (
+        root.work_out(f"shifted sources {index}", ShiftedSources, sources, shifts)
+        for index, sources in enumerate(stored.maps)
     )
-
-
-def _shift_sources(sources: dict[str, str], shifts: LineShifts) -> dict[str, str]:
-    sections = tuple(shifts.ranges)
-    moved = {path: shifts.current(path, line) for path, line in sources.items() if path.startswith(sections)}
-    return sources | moved if moved else sources
+    return ChainMap(*layers)  # type: ignore[arg-type]  # The result is read-only.
 
 
 def row_sources(root: Part) -> ChainMap[str, str]:

@@ -137,8 +137,10 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
             old_parts, new_parts = before.apps.get(app, {}), self.apps.get(app, {})
             if old_parts is new_parts:
                 continue
-            for name in old_parts.keys() | new_parts.keys():
-                if old_parts.get(name) is not new_parts.get(name):
-                    old_flows.update(old_parts.get(name, {}))
-                    new_flows.update(new_parts.get(name, {}))
+            for name, flows in old_parts.items():
+                if new_parts.get(name) is not flows:
+                    old_flows.update(flows)
+            for name, flows in new_parts.items():
+                if old_parts.get(name) is not flows:
+                    new_flows.update(flows)
         return old_flows, new_flows

@@ -274,5 +274,5 @@ def flat_sources(sources: Mapping[str, str]) -> Mapping[str, str]:
         return sources
     flat: dict[str, str] = {}
     for layer in reversed(sources.maps):
-        flat.update(layer)
+        flat.update(layer if isinstance(layer, dict) else flat_sources(layer).items())
     return flat

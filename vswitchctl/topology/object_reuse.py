@@ -49,15 +49,20 @@ def reuse_section(new: Any, old: Any) -> Any:
             for name, value in new.items()
         }
         is_unchanged = list(merged) == list(old) and same(tuple(merged.values()), tuple(old.values()))
+        has_replacements = not all(map(is_, merged.values(), new.values()))
     elif isinstance(new, tuple) and isinstance(old, tuple):
         # Hashing a model is slow, so skip the items that both versions already share.
         shared = set(map(id, new)).intersection(map(id, old))
         old_items = {item: item for item in old if id(item) not in shared}
         merged = tuple(item if id(item) in shared else old_items.get(item, item) for item in new)
         is_unchanged = same(merged, old)
+        has_replacements = not same(merged, new)
     else:
         return _reuse_if_equal(new, old)
-    return old if is_unchanged else merged
+    if is_unchanged:
+        return old
+    # Return a copy only if necessary, because the cached indexes of `new` do not apply to a copy.
+    return merged if has_replacements else new
 
 
 class SectionReuse:

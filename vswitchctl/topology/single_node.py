@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.derived_macs import DERIVED
 from vswitchctl.model.document.node_change import NodeDocument, is_of, links_at
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.used_keys import endpoint_references
 from vswitchctl.model.document.vlan_interfaces import base_of, tag_of
 from vswitchctl.model.topology import (
@@ -163,7 +164,7 @@ def reduce_to_endpoints(topology: Topology, names: Collection[str]) -> Topology:
     nodes = {
         name: node
         for name, node in topology.nodes.items()
-        if name in names or not isinstance(node, (Namespace, Vm))
+        if name in names or not (type(node) is Vm or isinstance(node, Namespace))
     }
     links = tuple(
         link
@@ -193,16 +194,10 @@ def _find_nodes_sharing_addresses(before: Topology, after: Topology, name: str) 
         if isinstance(node, EndpointNode)
         for text, interface in node.interfaces.items()
     )
-    return frozenset(
-        (
-            name,
-            *(
-                node_name
-                for node_name, key in _list_node_addresses(after, after.nodes, derived)
-                if key in node_addresses
-            ),
-        )
-    )
+    members, networks = index_nodes(after).members, {network for network, _ in node_addresses}
+    neighbours = {node_name for network in networks for node_name, _, _ in members.get(network, ())}
+    addresses = _list_node_addresses(after, neighbours, derived)
+    return frozenset((name, *(node_name for node_name, key in addresses if key in node_addresses)))
 
 
 def _related_by_keys(topology: Topology, name: str) -> set[str]:

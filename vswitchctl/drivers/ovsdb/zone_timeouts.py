@@ -21,7 +21,7 @@ from vswitchctl.drivers.ovsdb.port_qos import optional_value
 from vswitchctl.drivers.ovsdb.replica_schema import TIMEOUTS_SCHEMA
 from vswitchctl.drivers.ovsdb.switch_database import SwitchDatabase, TransactionRefused
 from vswitchctl.drivers.ovsdb.transaction import Command, DatabaseApi
-from vswitchctl.drivers.ovsidl import Identity
+from vswitchctl.drivers.ovsidl import Identity, read_columns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.conntrack import UDP_TIMEOUT, TimeoutResult
 from vswitchctl.time_scale import scaled
@@ -167,11 +167,16 @@ class _Datapath:
         self._row = self._root.datapaths.get(kind)
         bridges = api.tables["Bridge"].rows.values()
         self.bridges = {str(bridge.uuid) for bridge in bridges if (bridge.datapath_type or "system") == kind}
-        zones = self._row.ct_zones if self._row else {}
-        self.own_zones = {zone for zone in zones if MARK in zones[zone].external_ids}
+        # Read the references as UUIDs, because looking up the policy's row for each zone would be slow.
+        references = read_columns(self._row, ["ct_zones"])["ct_zones"] if self._row else {}
+        rows, columns = api.tables["CT_Zone"].rows, ("external_ids", "timeout_policy")
+        zones = {zone: read_columns(rows[uuid], columns) for zone, uuid in references.items()}
+        self.own_zones = {zone for zone in zones if MARK in zones[zone]["external_ids"]}
         self.foreign_zones = zones.keys() - self.own_zones
-        policies = {optional_value(zones[zone].timeout_policy) for zone in self.own_zones}
-        self._policy = policies.pop() if len(policies) == 1 else None
+        policies = {optional_value(zones[zone]["timeout_policy"]) for zone in self.own_zones}
+        self._policy = (
+            api.tables["CT_Timeout_Policy"].rows.get(policies.pop()) if len(policies) == 1 else None
+        )
 
     def has_lost_policy(self) -> bool:
         """Return whether ovs-vswitchd has forgotten the conntrack timeout policy of this datapath.

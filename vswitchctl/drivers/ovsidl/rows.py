@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import logging
 import marshal
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
+from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
@@ -216,7 +217,7 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     """Read several columns of an OVSDB row at once, and return their values by column name.
 
-    The columns must not contain references to other rows.
+    References to other rows are returned as UUIDs. Do not read references while a transaction is being built.
     """
     data = _committed_columns(row)
     if data is None:
@@ -229,7 +230,7 @@ def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     return values
 
 
-def read_references(row: Any, name: str) -> Iterable[UUID]:
+def read_references(row: Any, name: str) -> Collection[UUID]:
     """Return the sorted UUIDs of the rows that the column `name` refers to.
 
     The result may include rows that this client has not received from the server.
@@ -260,7 +261,14 @@ def _to_json(value: Any) -> Any:
         return ["uuid", str(value)]
     if isinstance(value, dict):
         return ["map", [[_to_json(key), _to_json(mapped)] for key, mapped in value.items()]]
-    return ["set", [_to_json(item) for item in value]]
+    if value and isinstance(value[0], UUID):
+        return ["set", [_uuid_to_json(uuid.int) for uuid in value]]
+    return ["set", list(value)]
+
+
+@lru_cache(maxsize=1 << 14)  # If a large set gains one UUID, all of its UUIDs are converted again.
+def _uuid_to_json(number: int) -> tuple[str, str]:
+    return "uuid", str(UUID(int=number))
 
 
 def _reference(value: Any) -> Any:
@@ -321,6 +329,8 @@ def _received(kind: Any, value: Any) -> Any:
     if kind.value is None:
         if _is_plain(kind.key, value):
             return value if kind.is_scalar() else (value,)
+        if kind.key.type is UuidType and value[0] == "uuid":
+            return UUID(value[1]) if kind.is_scalar() else (UUID(value[1]),)
         if kind.key.type is UuidType and value[0] == "set":
             # The UUIDs can be sorted as strings, because ovsdb-server always writes them in lower case.
             return tuple(map(UUID, sorted([uuid for _, uuid in value[1]])))

@@ -135,7 +135,7 @@ class ZoneLimiter(Worker, Watcher):
         """
         users = self._users(self._read(), self._loop.host)
         now = time.monotonic()
-        if users is self._last_users and now < self._due:
+        if users == self._last_users and now < self._due:
             return self._due - now
         self._last_users, self._due = None, now + UPDATE_INTERVAL
         tenants = {zone: user.tenant for zone, user in users.items()}
