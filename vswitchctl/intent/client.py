@@ -118,7 +118,7 @@ class IntentClient:
 
     @property
     def is_downloading(self) -> bool:
-        """Return whether a server has accepted this client, and still has to send requested rows."""
+        """Return whether this client is connected and is still waiting for rows that it has requested."""
         return bool(self._connection.idl.is_downloading)
 
     def cluster_record(self) -> str:

@@ -53,7 +53,7 @@ The client probes a silent server after one interval, and disconnects after a se
 """
 
 LONG_PROBE_INTERVAL_MS = 5 * PROBE_INTERVAL_MS
-"""The inactivity probe interval if there is no other server, or while the client downloads rows.
+"""The client uses this inactivity probe interval during a download, or if the database has only one server.
 
 A server is silent while it encodes a large topology for many hosts. If the hosts disconnected during that
 time, they would request the same rows again and overload the next server.
@@ -163,7 +163,7 @@ class IntentIdl(ReplicaIdl):
 
     @property
     def is_downloading(self) -> bool:
-        """Return whether a server has accepted this client, and still has to send requested rows."""
+        """Return whether this client is connected and is still waiting for rows that it has requested."""
         return self.is_connected() and self.state >= self.IDL_S_DATA_MONITOR_REQUESTED and not self.in_step
 
     def _follow_servers(self) -> None:

@@ -387,7 +387,7 @@ class _RowRefresher:
         self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
     ) -> dict[Key, Part]:
         """Reload a cached list of rows, such as an ACL's rules, after rows were added or removed."""
-        if not keys and (edited := self._edit_child_list(part, column, table, uuids)) is not None:
+        if (edited := self._edit_child_list(part, column, table, uuids, keys)) is not None:
             return edited
         # Use integers as keys, because looking up a UUID object takes ten times as long.
         cached = {cast(UUID, child.row).int: (key, child) for key, child in part.parts[column].items()}
@@ -410,18 +410,19 @@ class _RowRefresher:
         return self._index_children(part, column, in_order(table, children))
 
     def _edit_child_list(
-        self, part: Part, column: str, table: Table, uuids: Collection[UUID]
+        self, part: Part, column: str, table: Table, uuids: Collection[UUID], keys: set[Key]
     ) -> dict[Key, Part] | None:
         """Insert and delete a few rows in a cached list, without reading the columns of the other rows.
 
-        Return None if the whole list must be indexed again, for example because two rows share a name.
+        `keys` identifies the modified and the deleted rows. Return None if the whole list must be indexed
+        again, for example because a row was modified or because two rows share a name.
         """
         former, rows = part.parts[column], self.tables[table.name].rows
         if not (former and table.identity):
             return None
         cached = dict(zip(map(attrgetter("row.int"), former.values()), former, strict=True))
         new_rows = [rows.get(uuid) for uuid in uuids if cached.pop(uuid.int, None) is None]
-        if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows):
+        if len(new_rows) > MAX_INSERTED_ROWS or not all(new_rows) or not keys.issubset(cached.values()):
             return None
         added, removed = in_order(table, [read_part(table, row) for row in new_rows]), cached.values()
         if any(key in former for key in added) or any((name, 1) in former for name, _ in removed):

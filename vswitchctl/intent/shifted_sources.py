@@ -1,4 +1,4 @@
-"""Apply the offsets of `line_shifts.py` to the 'file:line' of an object only when the location is read."""
+"""Calculate the current 'file:line' of a topology object on demand. `line_shifts.py` explains the offsets."""
 
 from __future__ import annotations
 

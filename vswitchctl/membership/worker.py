@@ -72,8 +72,8 @@ class MembershipWorker(Worker):
             self._server.close()
 
     def _watch(self) -> float:
-        # All hosts download a new topology at the same time. If a download counted as a lost connection, the
-        # hosts would all contact the members when the members are busiest.
+        # Do not treat a download as a lost connection. All hosts download a new topology at the same time,
+        # so they would all contact the cluster members while those members are already busy.
         is_connected = self._database.connected or (self._observed[1] and self._database.is_downloading)
         observed = self._database.cluster_record(), is_connected
         is_renewal_due = self._retry_interval == RENEWAL_INTERVAL and time.monotonic() >= self._due

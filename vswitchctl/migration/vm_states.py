@@ -54,7 +54,7 @@ class VmStateReader:
         self._last_statuses: Mapping[str, _LocalStatus] = {}
         self._vifs = Latest(_ports_by_nic)
         self._tracked: Set[_Key] = frozenset()
-        """The VMs that are always listed, because they have taken part in a migration or may do so."""
+        """The method `guests` always returns these VMs, because they have migrated or may be migrating."""
 
     def guests(
         self,
@@ -68,8 +68,8 @@ class VmStateReader:
     ) -> list[Guest]:
         """Return the migration state of each VM that is on this host, is arriving, or has left.
 
-        A VM that has never left this host is listed in the first call, and later only if the VM may have
-        changed. The other VMs of a host therefore do not delay a migration.
+        The first call returns all of these VMs. Later calls omit a VM if the VM is unchanged and has never
+        taken part in a migration. Omitting these VMs keeps a migration fast on a host with many VMs.
 
         - `documents` contains the topologies as their files declare them.
         - `desired` contains the switch ports that this host should have.

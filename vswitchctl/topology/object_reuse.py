@@ -61,7 +61,7 @@ def reuse_section(new: Any, old: Any) -> Any:
         return _reuse_if_equal(new, old)
     if is_unchanged:
         return old
-    # Return a copy only if necessary, because the cached indexes of `new` do not apply to a copy.
+    # Return `new` itself if no object was replaced. The caches compare by identity, and would miss a copy.
     return merged if has_replacements else new
 
 

@@ -174,7 +174,10 @@ def start_keeper(directory: Path) -> subprocess.Popen[bytes]:
 
 
 def _differ_in_clients(old: ServiceSpec | None, new: ServiceSpec) -> bool:
-    """Check whether only the DHCP clients and their names have changed, which does not affect the keeper."""
+    """Check whether only the DHCP reservations, DHCP options or DNS names have changed.
+
+    The process that supervises dnsmasq does not need to be notified of these changes.
+    """
     return old is not None and old != new and (old.settings, old.resolvers) == (new.settings, new.resolvers)
 
 

@@ -37,7 +37,7 @@ GRACE_TIMEOUT: Final = scaled(1.0)
 """After a transaction times out, the caller waits this many more seconds for a detailed error."""
 
 MAX_TIMEOUT_FACTOR: Final = 3
-"""A transaction lasts at most this many times its timeout, even if the client itself causes the delay."""
+"""A transaction's timeout is extended while the client is busy, but at most by this factor."""
 
 MAYBE_STORED: Final = "It is unknown whether the change was stored"
 
@@ -177,7 +177,10 @@ class DeadlineTransaction(Transaction):  # type: ignore[misc]
             txn._operations = []
         next_server_time = time.monotonic() + self.timeout / MAX_SERVERS_TRIED
         while txn.commit() == txn.INCOMPLETE:
+            busy_before, seqno = self._busy_seconds, replica.change_seqno
             self._wait_for_server(MAYBE_STORED, until=next_server_time)
+            if replica.change_seqno != seqno:  # The server has sent rows, so it does not hang.
+                next_server_time += self._busy_seconds - busy_before
             # Check for the reply again before switching servers, because a busy client may read it late.
             if time.monotonic() >= next_server_time and txn.commit() == txn.INCOMPLETE:
                 replica.try_next_server()

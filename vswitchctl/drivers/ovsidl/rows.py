@@ -217,7 +217,8 @@ class QuickRow(idl.Row):  # type: ignore[misc]
 def read_columns(row: Any, names: Iterable[str]) -> dict[str, Any]:
     """Read several columns of an OVSDB row at once, and return their values by column name.
 
-    References to other rows are returned as UUIDs. Do not read references while a transaction is being built.
+    References to other rows are returned as UUIDs. If `row` has uncommitted changes, the references are
+    returned as row objects instead.
     """
     data = _committed_columns(row)
     if data is None:
@@ -266,7 +267,8 @@ def _to_json(value: Any) -> Any:
     return ["set", list(value)]
 
 
-@lru_cache(maxsize=1 << 14)  # If a large set gains one UUID, all of its UUIDs are converted again.
+# Cache the results, because adding one UUID to a large set requires converting the whole set again.
+@lru_cache(maxsize=1 << 14)
 def _uuid_to_json(number: int) -> tuple[str, str]:
     return "uuid", str(UUID(int=number))
 
