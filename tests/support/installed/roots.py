@@ -42,7 +42,7 @@ PLAIN_HOST = Role("host", ("busybox",))
 HYPERVISOR = Role(
     "hypervisor",
     (
-        *("busybox", "ethtool", "openssl", "dbus"),
+        *("busybox", "ethtool", "openssl", "dbus", "bird2"),
         *("libvirt-daemon-system", "libvirt-clients", "qemu-system-x86", "virtinst"),
     ),
 )
