@@ -19,9 +19,9 @@ from vswitchctl.settings import Settings
 
 STORED = [
     Path(__file__).parent / release / "state" / "intent.db"
-    for release in ("2fbbe77", "3ee3fcb", "b50a801", "a81ca25", "7d1f710", "74c7845", "efed3e4")
+    for release in ("2fbbe77", "3ee3fcb", "b50a801", "a81ca25", "7d1f710", "74c7845", "efed3e4", "7d1a3f4")
 ]
-"""Databases with the schemas 1.19.0 to 1.25.0."""
+"""Databases with the schemas 1.19.0 to 1.26.0."""
 
 
 @pytest.mark.parametrize("stored", STORED, ids=lambda path: path.parts[-3])

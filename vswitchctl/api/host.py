@@ -39,6 +39,7 @@ from vswitchctl.pipeline.app import App
 from vswitchctl.planning.cluster_progress import ClusterOperations
 from vswitchctl.planning.plan import Planner
 from vswitchctl.planning.progress import Operations
+from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.planning.writer import TopologyWriter
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import Settings
@@ -88,6 +89,7 @@ class Host:
         running = Operations(loop, acl_log.journal)
         self.operations = ClusterOperations(name, running, store)
         self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
+        self.files = TopologyFiles(store, settings().pki_dir, settings().state_dir)
         self.vms = VmService(local_store, loop)
         self.migration = MigrationStarter(
             name, local_store.read, self.vms.libvirt, store, peers, hand_over, aborted

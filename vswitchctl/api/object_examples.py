@@ -10,6 +10,7 @@ from typing import Final
 from vswitchctl.model.topology import PortGroup
 from vswitchctl.model.views import objects, recovery
 from vswitchctl.model.views.common import Status, View
+from vswitchctl.model.views.topology_file import TopologyFileView
 
 MAC: Final = "02:f7:6b:a0:cd:0e"
 
@@ -47,6 +48,7 @@ OBJECT_EXAMPLES: Final[tuple[View, ...]] = (
         kind="namespace", holder="web1:eth0", entity="interfaces/web1:eth0",
         mac=MAC, host="hv1", source="web.yaml:9",
     ),
+    TopologyFileView(topology="web", generation=6, file="web.yaml", text="name: web\n", original=True),
     recovery.LivenessView(name="hv3", seen=True, evidence="the host's daemon replies"),
     recovery.ReleaseView(
         domain="web1", uuid="7b1f6c0e-3a52-4c8e-9d41-5f0a2e6b8c17",

@@ -177,6 +177,7 @@ async def read_document(
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != YAML_MEDIA_TYPE:
         return await in_thread(waiting, lambda: _parse_json_request(body, stored))
     document, request.state.warnings = await in_thread(waiting, lambda: _parse_file(body, file, stored))
+    request.state.file = file, body
     return document
 
 

@@ -27,6 +27,7 @@ from vswitchctl.intent.scope import Scope
 from vswitchctl.intent.tables import (
     APPLIED,
     ARRIVAL,
+    GENERATION,
     HOST,
     HOST_REPORT_TABLES,
     MEMBER,
@@ -85,8 +86,9 @@ class IntentIdl(ReplicaIdl):
     """
 
     def __init__(self, remote: str, identity: Identity, only: str = "") -> None:
-        schema = idlutils.create_schema_helper(json.loads(schema_path().read_text(encoding="utf-8")))
-        super().__init__(remote, schema, identity, MAX_BACKOFF_MS)
+        schema = json.loads(schema_path().read_text(encoding="utf-8"))
+        del schema["tables"][GENERATION]["columns"]["text"]  # See text_rows.py.
+        super().__init__(remote, idlutils.create_schema_helper(schema), identity, MAX_BACKOFF_MS)
         self.remote = remote
         self.locate_servers: Callable[[], str] | None = None
         self.without_majority = False
@@ -191,8 +193,12 @@ class IntentIdl(ReplicaIdl):
         """
         if self._cluster:
             return str(next(iter(self._cluster)))
-        remote = str(self._session.get_name())
-        return "" if remote.startswith(UNIX) else remote
+        return "" if self.server.startswith(UNIX) else self.server
+
+    @property
+    def server(self) -> str:
+        """Return the address of the server that this client currently uses."""
+        return str(self._session.get_name())
 
     def has_ever_connected(self) -> bool:
         """Return whether the replica has been loaded completely at least once."""

@@ -16,6 +16,9 @@ from vswitchctl.model.state.intent import Generation, GenerationKind
 UNKNOWN_SUMMARY = "no details are available, because an older version of vswitchctl stored this generation"
 """The placeholder text for a history entry whose details an older vswitchctl did not record."""
 
+NEW_GENERATION = "next"
+"""The name by which later operations of a transaction refer to the row of the new generation."""
+
 
 @dataclass(frozen=True, slots=True)
 class StoredHistory:
@@ -110,7 +113,9 @@ def add_generation_operations(step: Step, past: StoredHistory | None) -> list[Op
     The operations fail if another client has changed the history in the meantime.
     """
     now = time.time_ns() // 1_000_000
-    new_generation = _insert("next", step.number, now, step.kind, step.summary, step.host, "", step.by)
+    new_generation = _insert(
+        NEW_GENERATION, step.number, now, step.kind, step.summary, step.host, "", step.by
+    )
     is_continuous = past is not None and past.fits(step.before)
     inserts = [new_generation]
     if not is_continuous and step.before:

@@ -12,6 +12,7 @@ from vswitchctl.intent.confirmations import ConfirmCommand, unconfirmed
 from vswitchctl.intent.delete_command import DeleteTopologyCommand
 from vswitchctl.intent.history import MAX_DESTROYED_HISTORIES, document_of, form_of
 from vswitchctl.intent.history_rows import UNKNOWN_SUMMARY, StoredHistory, read_histories
+from vswitchctl.intent.text_rows import EncryptedText, select_text
 from vswitchctl.intent.write_command import DocumentWrite, EntityWrite, WriteCommand
 from vswitchctl.model.state.intent import Generation, Intent, Stored, Unconfirmed
 from vswitchctl.model.state.migrated_vms import Move
@@ -73,6 +74,7 @@ class TopologyStore(IntentClient):
         confirm: int | None = None,
         unconfirmed: bool = False,
         exact: bool = False,
+        text: EncryptedText | None = None,
     ) -> Stored:
         """Create or replace a topology in one database transaction.
 
@@ -85,15 +87,18 @@ class TopologyStore(IntentClient):
         - `confirm` is the number of seconds after which the change is rolled back unless it is confirmed.
         - `exact` deletes individually added nodes that `topology` lacks. By default, they are kept.
         - `unconfirmed` marks an automatic rollback, which raises NotFound if the change has been confirmed.
+        - `text` is the file from which `topology` was parsed. A rollback uses the text of its generation.
 
         Raises Outdated if the stored generation is not the expected generation. Raises Conflict if another
         topology uses a device, or if the stored generation awaits confirmation. Raises InvalidTopology if a
         string cannot be stored. Also raises Unreachable and ApplyError.
         """
+        if rolled_back_to is not None:
+            text = self.text(topology.name, rolled_back_to)
         command = WriteCommand(
             self._replica,
             self.host,
-            DocumentWrite(topology, sources, exact),
+            DocumentWrite(topology, sources, exact, text),
             expected_generation,
             rolled_back_to=rolled_back_to,
             confirm=confirm,
@@ -167,6 +172,20 @@ class TopologyStore(IntentClient):
                 ),
             )
         return generations
+
+    def text(self, name: str, generation: int) -> EncryptedText:
+        """Return the stored file of a generation, which is empty if there is none. Raises Unreachable."""
+        replica = self._connection.idl
+        with self._reading():
+            past = self._replica.past(name)
+            row = past.rows.get(generation) if past is not None else None
+            if row is None or not row.text_digest:
+                return EncryptedText()
+            if not self._connection.updated.wait_for(lambda: self.connected, self._connection.timeout):
+                raise self._connection.unreachable()
+            server = replica.server
+        with replica.identity.shown():
+            return select_text(server, str(row.uuid))
 
     def document(self, name: str, generation: int) -> tuple[Topology, Mapping[str, str]]:
         """Return a given version (generation) of a topology, with the file and line of each object.

@@ -52,6 +52,7 @@ from vswitchctl.intent.row_decoding import row_sources, sources_of
 from vswitchctl.intent.row_diff import Operation, operations
 from vswitchctl.intent.rows import Part
 from vswitchctl.intent.status_commands import await_removal
+from vswitchctl.intent.text_rows import EncryptedText, text_operations
 from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.intent import GenerationKind, Stored, Unconfirmed
 from vswitchctl.model.topology import Topology, count_of
@@ -76,6 +77,7 @@ class DocumentWrite:
     sources: Mapping[str, str]
     exact: bool = False
     """If true, nodes that were added outside the topology file are deleted instead of preserved."""
+    text: EncryptedText | None = None
 
 
 @dataclass(frozen=True)
@@ -179,6 +181,9 @@ class WriteCommand(IntentCommand):
             transaction += self._history_operations(change.change_set, before, after, past)
             if dropped_hosts:
                 transaction += await_removal(self._replica, self._name, dropped_hosts, generation)
+        has_history = is_new or (past is not None and past.fits(generation))
+        if isinstance(request, DocumentWrite) and request.text is not None and has_history:
+            transaction += text_operations(request.text, generation, past)
         for operation in transaction:
             txn.add_op(operation)
         if old_rows is None:

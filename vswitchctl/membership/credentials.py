@@ -14,6 +14,7 @@ from vswitchctl.membership.records import CA_KINDS, CaKind, ClusterRecord
 from vswitchctl.pki import authority, pem
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import write_private
+from vswitchctl.pki.text_keys import retain_cluster_key
 
 RENEWAL_DAYS: Final = authority.HOST_CERTIFICATE_DAYS // 3
 """A certificate is renewed when it expires in fewer than this many days."""
@@ -95,6 +96,7 @@ class Credentials:
         """
         for ca in grant.cluster.signing_cas if grant.ca_keys else ():
             self.add_ca_key(ca, grant.ca_keys[pem.fingerprint(ca)])
+        retain_cluster_key(self.pki["members"])
         renewed = []
         for kind, certificate in grant.certificates.items():
             pki, trust = self.pki[kind], grant.cluster.trust[kind]

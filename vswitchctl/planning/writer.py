@@ -7,6 +7,7 @@ from typing import Any, Literal
 from vswitchctl.diagnostics.inventory.declared import DeclaredService, find
 from vswitchctl.diagnostics.telemetry.journal import Journal
 from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.text_rows import EncryptedText
 from vswitchctl.intent.write_command import EntityWrite
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import PolicyChange, Unconfirmed
@@ -50,10 +51,12 @@ class TopologyWriter:
         *,
         expected_generation: int | None = None,
         confirm: int | None = None,
+        text: EncryptedText | None = None,
     ) -> OperationView:
         """Store a topology, and return without waiting for the hosts to configure it.
 
-        With `confirm=N`, the change is rolled back unless the user confirms it within N seconds.
+        With `confirm=N`, the change is rolled back unless the user confirms it within N seconds. `text` is
+        the file from which the document was parsed.
 
         Raises Outdated if the stored version is not `expected_generation` (0 for a new topology). Raises
         Conflict if a required device is already in use.
@@ -61,7 +64,9 @@ class TopologyWriter:
         self._planner.check(document)
         before = self._store.read().get(document.topology.name)
         waiting = {change.topology for change in self._store.unconfirmed()}
-        operation = self._write("apply", document, expected_generation=expected_generation, confirm=confirm)
+        operation = self._write(
+            "apply", document, expected_generation=expected_generation, confirm=confirm, text=text
+        )
         is_new = before is None or before.generation != operation.generation
         if confirm is not None and (is_new or operation.topology in waiting):
             message = (

@@ -12,6 +12,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from itertools import islice
+from pathlib import Path
 from types import SimpleNamespace as Capability
 from typing import Any
 
@@ -23,6 +24,7 @@ from vswitchctl.drivers.conntrack.select import Leaving
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.intent.allocation import allocate_tags
 from vswitchctl.intent.concurrent_writes import refuse_outdated
+from vswitchctl.intent.text_rows import EncryptedText
 from vswitchctl.model.document.node_change import NodeDocument
 from vswitchctl.model.state.intent import Generation, GenerationKind, Intent, PolicyChange, Unconfirmed
 from vswitchctl.model.state.intent import Stored as StoredIntent
@@ -69,6 +71,7 @@ from vswitchctl.model.views.vms import (
 )
 from vswitchctl.planning.declared.view import declared_plan
 from vswitchctl.planning.entity_changes import node_change
+from vswitchctl.planning.topology_files import TopologyFiles
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.topology.similar_names import suggest_name
@@ -121,6 +124,9 @@ class MemoryStore:
         if name not in self._service.past_documents:
             raise NotFound(f"topology '{name}' has no history")
         return tuple(one for one, _ in self._service.past_documents[name])
+
+    def text(self, name: str, generation: int) -> EncryptedText:
+        return EncryptedText()
 
     def histories(self) -> Mapping[str, tuple[Generation, ...]]:
         return {name: self.history(name) for name in self._service.past_documents}
@@ -193,6 +199,8 @@ class MemoryService(DeclaredService):
     def _capabilities(self) -> None:
         """What routes call, see `Service`."""
         self.inventory = self.planner = self.writer = self
+        files = TopologyFiles(MemoryStore(self), Path(), Path())  # type: ignore[arg-type]
+        self.files = Capability(view=files.view, encrypt=lambda *_: None)
         self.acl_log = Capability(lines=self._lines, journal=self.journal)
         self.appctl = Capability(many=lambda commands: ["Flow: ..." for _ in commands])
         self.collector = Capability(collect=lambda: self.metrics)
@@ -334,6 +342,7 @@ class MemoryService(DeclaredService):
         *,
         expected_generation: int | None = None,
         confirm: int | None = None,
+        text: None = None,
     ) -> OperationView:
         view = self._store("apply", document, expected_generation, "apply")
         if confirm is not None:

@@ -17,6 +17,7 @@ OPERATIONS = {
     "get_map": "GET /map",
     "read_topology_text": "POST /topologies:read",
     "get_topology_text": "GET /topologies/{topology}:text",
+    "get_topology_file": "GET /topologies/{topology}:file",
     "list_topologies": "GET /topologies",
     "list_topology_parts": "GET /topologies:parts",
     "validate_topology": "POST /topologies:validate",

@@ -116,12 +116,16 @@ def topology(
 @router.put(
     "/{name}", operation_id="apply_topology", openapi_extra=TOPOLOGY_REQUEST_BODY, **WRITE_ROUTE_OPTIONS
 )
-async def apply(name: str, document: DocumentDep, write: CreateDep, confirm: Confirm = None) -> Response:
+async def apply(
+    request: Request, name: str, document: DocumentDep, write: CreateDep, confirm: Confirm = None
+) -> Response:
     """Store a topology document, and configure every host to match the document.
 
     With `confirm`, the change is rolled back unless you send `POST /topologies/{topology}:confirm` in time.
     If the change has disconnected a host from the intent database, that host rolls back when it reaches the
     database again.
+
+    If the body is a YAML file, its text is stored with the generation.
     """
 
     def start() -> OperationView:
@@ -135,7 +139,9 @@ async def apply(name: str, document: DocumentDep, write: CreateDep, confirm: Con
             )
         expected = write.expected(name)
         check_on_host(write.host, document)
-        return write.host.writer.apply(document, expected_generation=expected, confirm=confirm)
+        file = getattr(request.state, "file", None)
+        text = None if file is None else write.host.files.encrypt(name, *file)
+        return write.host.writer.apply(document, expected_generation=expected, confirm=confirm, text=text)
 
     return await write.answer(start)
 

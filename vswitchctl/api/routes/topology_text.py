@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
+from typing import Annotated
 
-from fastapi import Response
+from fastapi import Query, Response
 
 from vswitchctl.api.dependencies import HostDep
+from vswitchctl.api.http.conditional import MAX_GENERATION
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, TopologyText
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.topology_file import TopologyFileView
 from vswitchctl.topology.formats.networkx_io import dump_yaml
 from vswitchctl.topology.load import FORMATS, load_text
 from vswitchctl.topology.notes import policy_notes
@@ -31,7 +34,7 @@ def read(text: TopologyText) -> ReadTopology:
     its line number.
     """
     suffix = text.file[text.file.rfind(".") :].lower() if "." in text.file else ""
-    document = load_text(text.text, FORMATS.get(suffix, "yaml"), text.file)
+    document = load_text(text.text.removeprefix("\ufeff"), FORMATS.get(suffix, "yaml"), text.file)
     parsed = (
         TopologyDocument(topology=document.topology, sources=document.sources) if document.topology else None
     )
@@ -49,3 +52,20 @@ def read(text: TopologyText) -> ReadTopology:
 def text(topology: str, host: HostDep) -> Response:
     """Return a stored topology as a YAML file, without the comments of the original file."""
     return Response(dump_yaml(host.inventory.document(topology)), media_type=TEXT_MEDIA_TYPE)
+
+
+@router.get("/{topology}:file", operation_id="get_topology_file")
+@access(Role.OPERATOR)
+def file(
+    topology: str,
+    host: HostDep,
+    generation: Annotated[
+        int | None,
+        Query(ge=1, le=MAX_GENERATION, description="The generation. Default: the current generation."),
+    ] = None,
+) -> TopologyFileView:
+    """Return the text of the applied YAML file, with its comments.
+
+    If that text is not available, the reply contains regenerated text and the reason.
+    """
+    return host.files.view(topology, generation)

@@ -1,0 +1,27 @@
+"""Only the members of a cluster can decrypt the stored text of a topology file."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from vswitchctl.pki import pem
+from vswitchctl.pki.directory import Directory
+from vswitchctl.pki.private_file import write_private
+from vswitchctl.pki.text_keys import TextKeys, retain_cluster_key
+
+
+def test_members_share_a_key_that_changes_with_the_member_ca(tmp_path: Path) -> None:
+    first, removed, ordinary = (TextKeys(tmp_path / name, tmp_path / name) for name in "abc")
+    _, standalone_text = first.encrypt(b"standalone")
+    ca_key, members = pem.create_key().encode(), Directory(tmp_path / "a").members
+    for name in "ab":
+        write_private(Directory(tmp_path / name).members.ca_key, ca_key)
+    digest, old_text = first.encrypt(b"old")
+    assert digest == removed.encrypt(b"old")[0] != ordinary.encrypt(b"old")[0]
+    assert (removed.decrypt(old_text), ordinary.decrypt(old_text)) == (b"old", None)
+
+    retain_cluster_key(members)
+    write_private(members.ca_key, pem.create_key().encode())
+    _, new_text = first.encrypt(b"new")
+    assert list(map(first.decrypt, (standalone_text, old_text, new_text))) == [b"standalone", b"old", b"new"]
+    assert removed.decrypt(new_text) is None
